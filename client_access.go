@@ -143,7 +143,8 @@ func (c *Client) Authority(ctx context.Context) (AuthorityState, error) {
 // RotateAuthority makes a phase of a rotation of the cluster's authority. A phase that
 // was made already changes nothing.
 func (c *Client) RotateAuthority(ctx context.Context, phase AuthorityPhase) (AuthorityState, error) {
-	return fetch[AuthorityState](ctx, c, call{method: "POST", path: "/v1/authority/rotate", body: AuthorityRotationRequest{Phase: phase}, mutates: true, repeatable: true})
+	return fetch[AuthorityState](ctx, c, call{method: "POST", path: "/v1/authority/rotate",
+		body: AuthorityRotationRequest{Phase: phase}, mutates: true, repeatable: true})
 }
 
 // Certify has a certificate issued that names the holder of the client's token, where the
@@ -177,7 +178,8 @@ func (c *Client) StartPairing(ctx context.Context, r PairRequest) (PairOffer, er
 
 // RevealPairing shows what the commitment of a pairing was of. It may be repeated.
 func (c *Client) RevealPairing(ctx context.Context, id, nonce string) error {
-	return c.call(ctx, call{method: "POST", path: "/v1/pairing/" + url.PathEscape(id) + "/reveal", body: PairReveal{Nonce: nonce}, mutates: true, repeatable: true})
+	return c.call(ctx, call{method: "POST", path: "/v1/pairing/" + url.PathEscape(id) + "/reveal",
+		body: PairReveal{Nonce: nonce}, mutates: true, repeatable: true})
 }
 
 // PairingState returns whether a pairing was confirmed; CodeNotFound when it has

@@ -97,7 +97,8 @@ func (c *Client) diagnose(err error) (what, hint string) {
 	case isCertificateError(err) && c.conf.CAPin != "":
 		return "the certificate of " + server + " is not trusted: " + rootCause(err), "check this host's clock, and use a host name that is in the certificate"
 	case isCertificateError(err):
-		return "the certificate of " + server + " is not trusted: " + rootCause(err), "set ENTROPY_CA_FILE to the control plane's ca.pem, or use a host name that is in its certificate"
+		return "the certificate of " + server + " is not trusted: " + rootCause(err),
+			"set ENTROPY_CA_FILE to the control plane's ca.pem, or use a host name that is in its certificate"
 	case strings.Contains(text, "malformed HTTP") || strings.Contains(text, "readLoopPeekFail"): // the second: it spoke first, as NATS does
 		return server + " does not speak HTTP", "check the port: the control plane listens on 7600 by default"
 	case isOp && op.Op == "proxyconnect":
@@ -189,7 +190,8 @@ func (c *Client) checkAnswer(req *http.Request, resp *http.Response) error {
 // statusError is the meaning of an error status whose body says nothing: a HEAD
 // request, or an answer cut short.
 func statusError(resp *http.Response) *Error {
-	for _, code := range []Code{CodeInvalid, CodeUnauthorized, CodeForbidden, CodeNotFound, CodeConflict, CodeTooLarge, CodeOverloaded, CodeUnknown, CodeDiskFull} {
+	for _, code := range []Code{CodeInvalid, CodeUnauthorized, CodeForbidden,
+		CodeNotFound, CodeConflict, CodeTooLarge, CodeOverloaded, CodeUnknown, CodeDiskFull} {
 		if code.HTTPStatus() == resp.StatusCode {
 			return Errorf(code, "the control plane answered %s", resp.Status)
 		}
@@ -210,7 +212,8 @@ func (c *Client) notEntropy(req *http.Request, resp *http.Response, media string
 		if req.Method != http.MethodGet {
 			code = CodeUnknown
 		}
-		return Errorf(code, "a proxy in front of %s answered %s", c.base(), resp.Status).WithHint("check the proxy and that the control plane is running, then try again")
+		return Errorf(code, "a proxy in front of %s answered %s", c.base(), resp.Status).
+			WithHint("check the proxy and that the control plane is running, then try again")
 	}
 	if media == "" {
 		media = "no content type"
@@ -231,8 +234,9 @@ var ErrProxyLimit = errors.New("a proxy limits the size of requests")
 
 // proxyLimit explains a 413 answer that does not come from the control plane.
 func (c *Client) proxyLimit(resp *http.Response) error {
-	return &callError{cause: ErrProxyLimit, e: Errorf(CodeTooLarge, "a proxy in front of %s rejected the request as too large (HTTP %d)", c.base(), resp.StatusCode).
-		WithHint("remove the proxy's limit on request bodies; for nginx, set client_max_body_size 0")}
+	return &callError{cause: ErrProxyLimit,
+		e: Errorf(CodeTooLarge, "a proxy in front of %s rejected the request as too large (HTTP %d)", c.base(), resp.StatusCode).
+			WithHint("remove the proxy's limit on request bodies; for nginx, set client_max_body_size 0")}
 }
 
 // proxyRefusal explains why a forward proxy does not connect to the control plane.

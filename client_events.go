@@ -271,7 +271,8 @@ func (c *Client) EntropySeries(ctx context.Context, entity, step string) (Entrop
 
 // Adopt implements [EntropyService].
 func (c *Client) Adopt(ctx context.Context, entity, step, reason string) error {
-	return c.call(ctx, call{method: "POST", path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step) + "/adopt", body: Operation{Reason: reason}})
+	return c.call(ctx,
+		call{method: "POST", path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step) + "/adopt", body: Operation{Reason: reason}})
 }
 
 // EntropyEffect implements [EntropyService].

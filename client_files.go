@@ -79,5 +79,6 @@ func (c *Client) DeleteFiles(ctx context.Context, id JobID) (DeletedFiles, error
 
 // DeleteUploads implements [DiskService].
 func (c *Client) DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error) {
-	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: "/v1/disk/uploads", query: tenantQuery(tenant), wait: MaxWait, mutates: true, repeatable: true})
+	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: "/v1/disk/uploads",
+		query: tenantQuery(tenant), wait: MaxWait, mutates: true, repeatable: true})
 }

@@ -284,7 +284,8 @@ func (c *Client) meetEpoch(resp *http.Response) error {
 	c.seeing.Unlock()
 	switch {
 	case theirs.Epoch < seen.Epoch:
-		return Errorf(CodeUnavailable, "the control plane at %s is at epoch %d, but this client has seen epoch %d: another control plane has taken over", c.base(), theirs.Epoch, seen.Epoch).
+		return Errorf(CodeUnavailable, "the control plane at %s is at epoch %d, but this client has seen epoch %d: another control plane has taken over",
+			c.base(), theirs.Epoch, seen.Epoch).
 			WithHint("use --server to connect to the newer control plane, and stop the older one")
 	case theirs.Epoch > seen.Epoch && c.conf.OnEpoch != nil:
 		c.conf.OnEpoch(theirs.Epoch)

@@ -32,7 +32,8 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 	}
 	for _, part := range parts {
 		var reply SubmitResults
-		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", header: c.parentHeader(ctx), body: map[string]any{"jobs": part}, out: &reply, mutates: true, repeatable: true})
+		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", header: c.parentHeader(ctx),
+			body: map[string]any{"jobs": part}, out: &reply, mutates: true, repeatable: true})
 		if err == nil && len(reply.Results) != len(part) {
 			err = c.miscount(len(part), len(reply.Results))
 		}
@@ -307,7 +308,8 @@ func (c *Client) CreateSchedule(ctx context.Context, spec ScheduleSpec, op Opera
 
 // UpdateSchedule implements [ScheduleUpdater].
 func (c *Client) UpdateSchedule(ctx context.Context, change ScheduleSpec, op Operation) (ScheduleInfo, error) {
-	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: schedulePath(change.Name, "/update"), body: ScheduleRequest{change, op}, mutates: true, repeatable: op.ID != ""})
+	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: schedulePath(change.Name, "/update"),
+		body: ScheduleRequest{change, op}, mutates: true, repeatable: op.ID != ""})
 }
 
 // Schedules implements [Service].
@@ -327,7 +329,8 @@ func (c *Client) Schedule(ctx context.Context, name string, next int) (ScheduleI
 
 // SetSchedule implements [Service].
 func (c *Client) SetSchedule(ctx context.Context, name string, mode ScheduleMode, op Operation) (ScheduleInfo, error) {
-	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: schedulePath(name, "/"+url.PathEscape(string(mode))), body: op, mutates: true, repeatable: op.ID != ""})
+	return fetch[ScheduleInfo](ctx, c,
+		call{method: "POST", path: schedulePath(name, "/"+url.PathEscape(string(mode))), body: op, mutates: true, repeatable: op.ID != ""})
 }
 
 // FireSchedule implements [Service].

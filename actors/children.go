@@ -66,7 +66,8 @@ func (s *System) submitChildren(ctx context.Context, by submitter, subs []entrop
 			return nil, err
 		}
 		if subs[i].Spec.Console != nil && entropy.PrincipalFrom(ctx).Role == entropy.RoleJob {
-			return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)
+			return nil, entropy.Errorf(entropy.CodeForbidden,
+				"permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)
 		}
 		total += jobsIn(&subs[i])
 	}
@@ -160,7 +161,8 @@ func inherit(parent *entropy.Job, sub *entropy.Submission) error {
 		spec.Priority = min(0, parent.Spec.Priority)
 	}
 	if tenantOf(spec) != parent.TenantName() {
-		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s", parent.ID, parent.TenantName(), spec.Tenant)
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
+			parent.ID, parent.TenantName(), spec.Tenant)
 	}
 	if err := parent.CheckChildPriority(spec.Priority); err != nil {
 		return err
@@ -168,7 +170,8 @@ func inherit(parent *entropy.Job, sub *entropy.Submission) error {
 	own := slices.Collect(maps.Values(parent.Spec.Secrets))
 	for _, name := range slices.Sorted(maps.Keys(spec.Secrets)) {
 		if !slices.Contains(own, spec.Secrets[name]) {
-			return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s does not have the secret %.200s, so its children cannot have it", parent.ID, spec.Secrets[name])
+			return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s does not have the secret %.200s, so its children cannot have it",
+				parent.ID, spec.Secrets[name])
 		}
 	}
 	if sub.Array == nil {
@@ -232,7 +235,8 @@ func (t *trees) claimSize(root entropy.JobID, n int, count func() (int64, error)
 	}
 	size := t.sizes[root]
 	if n > 0 && size.jobs+n > entropy.MaxTree {
-		return sizeClaim{}, entropy.Errorf(entropy.CodeTooLarge, "job %s has %d descendants and a limit of %d; cannot add %d more", root, size.jobs, entropy.MaxTree, n)
+		return sizeClaim{}, entropy.Errorf(entropy.CodeTooLarge, "job %s has %d descendants and a limit of %d; cannot add %d more",
+			root, size.jobs, entropy.MaxTree, n)
 	}
 	size.jobs, size.calls = size.jobs+n, size.calls+1
 	return sizeClaim{size, n}, nil

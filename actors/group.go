@@ -218,7 +218,8 @@ func (a *acceptance) lookAtJob(ctx context.Context, j *entropy.GroupJob, states 
 		a.known[j.ID] = true
 		return nil
 	} else if m != nil && exists {
-		return entropy.Errorf(entropy.CodeConflict, "array %s needs the member ID %s, which is already in use", m.Of, j.ID).WithHint("choose another ID for the array")
+		return entropy.Errorf(entropy.CodeConflict, "array %s needs the member ID %s, which is already in use", m.Of, j.ID).
+			WithHint("choose another ID for the array")
 	}
 	if !exists {
 		if j.Spec.Array != nil || madeJustNow(string(j.ID), a.s.cfg.Now()) {
@@ -306,7 +307,8 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number, Inherited: j.Inherited, Lineage: a.group.Lineage}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked,
+			Hold: j.Hold, Number: number, Inherited: j.Inherited, Lineage: a.group.Lineage}
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}

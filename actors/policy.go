@@ -41,7 +41,8 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 		return *s.policy.Load(), err
 	}
 	if p.Version != version {
-		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy was changed concurrently: it is at version %d, but your change is based on version %d", version, p.Version).
+		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict,
+			"the policy was changed concurrently: it is at version %d, but your change is based on version %d", version, p.Version).
 			WithHint("get the current policy with entropy policy show, and apply your change to it")
 	}
 	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {

@@ -96,7 +96,8 @@ func (q *quotas) take(more map[string][]entropy.JobID, policy *entropy.Policy) e
 func (q *quotas) room(tenant string, n int, policy *entropy.Policy) error {
 	t, has := policy.Tenants[tenant], q.waiting[tenant]+q.expects[tenant]
 	if t.MaxQueued > 0 && has+n > t.MaxQueued {
-		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: tenant %s has %d queued jobs and a limit of %d; cannot add %d more", tenant, has, t.MaxQueued, n).
+		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: tenant %s has %d queued jobs and a limit of %d; cannot add %d more",
+			tenant, has, t.MaxQueued, n).
 			WithHint("wait until some jobs start, cancel some, or ask an operator to raise the limit: entropy tenant set %s --max-queued %d", tenant, has+n)
 	}
 	return q.storageLeft(tenant, policy)
@@ -106,7 +107,8 @@ func (q *quotas) room(tenant string, n int, policy *entropy.Policy) error {
 func (q *quotas) storageLeft(tenant string, policy *entropy.Policy) error {
 	t := policy.Tenants[tenant]
 	if stored := entropy.Amount(q.stored[tenant]) * entropy.Unit; t.MaxStorage > 0 && stored >= t.MaxStorage {
-		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: the artifacts and logs of tenant %s use %s bytes, and the limit is %s", tenant, stored, t.MaxStorage).
+		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: the artifacts and logs of tenant %s use %s bytes, and the limit is %s",
+			tenant, stored, t.MaxStorage).
 			WithHint("ask an operator to raise the limit: entropy tenant set %s --max-storage %s", tenant, 2*stored)
 	}
 	return nil

@@ -21,7 +21,8 @@ type tally struct {
 }
 
 // counted are the events whose counters exist from the start: an alert cannot compare with a missing series.
-var counted = append(slices.Clone(entropy.JobEventTypes), entropy.WorkerWentLost, entropy.WorkerWasQuarantined, entropy.WorkerRestricted, entropy.WorkerUnrestricted,
+var counted = append(slices.Clone(entropy.JobEventTypes), entropy.WorkerWentLost,
+	entropy.WorkerWasQuarantined, entropy.WorkerRestricted, entropy.WorkerUnrestricted,
 	entropy.ActionRequestedType, entropy.ActionSucceededType, entropy.ActionFailedType)
 
 // longQueue is the length of the queue from which new jobs leave memory at once.

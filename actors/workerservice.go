@@ -244,7 +244,8 @@ func checkCompletion(c *entropy.Completion) error {
 		return entropy.Errorf(entropy.CodeInvalid, "invalid outcome %q: must be succeeded, failed or stopped", c.Outcome)
 	}
 	if len(c.Artifacts) > entropy.MaxJobArtifacts || len(c.Result) > entropy.MaxResult {
-		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes", entropy.MaxJobArtifacts, entropy.MaxResult)
+		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes",
+			entropy.MaxJobArtifacts, entropy.MaxResult)
 	}
 	for _, a := range c.Artifacts {
 		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 || a.Replaces != "" && !entropy.ValidSHA256(a.Replaces) {

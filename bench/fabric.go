@@ -53,7 +53,8 @@ func (p *fabricPeer) start(ctx context.Context, dir string) (err error) {
 		}, os.Args[0], workerRole, dir, p.control.URL(), strconv.Itoa(handlerSlots))
 		return err
 	}
-	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Control: p.control, Name: "bench", Slots: handlerSlots, Handlers: handlers})
+	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"),
+		Control: p.control, Name: "bench", Slots: handlerSlots, Handlers: handlers})
 	if err == nil {
 		p.running.Go(func() { _ = w.Run(ctx) })
 	}

@@ -94,7 +94,8 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 		return err
 	}
 	return l.add(ctx, dir, "$E submit --wait --wait-timeout 20s -- true",
-		slices.Concat(argv, []string{"worker", "--data", filepath.Join(dir, "worker"), "--slots", strconv.Itoa(slots), "--server", "http://" + server, "--token-file", filepath.Join(control, "worker.token")})...)
+		slices.Concat(argv, []string{"worker", "--data", filepath.Join(dir, "worker"), "--slots", strconv.Itoa(slots),
+			"--server", "http://" + server, "--token-file", filepath.Join(control, "worker.token")})...)
 }
 
 func (l *entropyLab) stop() {

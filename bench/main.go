@@ -129,7 +129,8 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 	if to == "" {
 		return nil
 	}
-	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "..", "images", "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
+	//nolint:gosec // a document
+	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "..", "images", "peers.svg"), []byte(plot(all, done)), 0o644))
 }
 
 func play(ctx context.Context, p peer, n int) (r round, err error) {

@@ -45,7 +45,8 @@ func (p *riverPeer) start(ctx context.Context, dir string) error {
 	// PostgreSQL does not run as root.
 	data := filepath.Join(dir, "data")
 	for _, args := range [][]string{
-		{"install", "-d", "-o", "postgres", dir}, {"runuser", "-u", "postgres", "--", filepath.Join(filepath.Dir(bin), "initdb"), "-D", data, "-A", "trust", "-E", "UTF8", "--locale=C"},
+		{"install", "-d", "-o", "postgres", dir},
+		{"runuser", "-u", "postgres", "--", filepath.Join(filepath.Dir(bin), "initdb"), "-D", data, "-A", "trust", "-E", "UTF8", "--locale=C"},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil { //nolint:gosec // our own words
 			return fmt.Errorf("%v: %w: %s", args, err, out)
@@ -59,7 +60,8 @@ func (p *riverPeer) start(ctx context.Context, dir string) error {
 		return err
 	}
 	p.postgres, err = serve(ctx, filepath.Join(dir, "postgres.log"), func() error { return p.pool.Ping(ctx) },
-		"runuser", "-u", "postgres", "--", bin, "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "shared_buffers=512MB", "-c", "max_wal_size=4GB", "-c", "fsync=on", "-c", "synchronous_commit=on")
+		"runuser", "-u", "postgres", "--", bin, "-D", data, "-k", dir,
+		"-c", "listen_addresses=", "-c", "shared_buffers=512MB", "-c", "max_wal_size=4GB", "-c", "fsync=on", "-c", "synchronous_commit=on")
 	if err != nil {
 		return err
 	}
@@ -73,7 +75,8 @@ func (p *riverPeer) start(ctx context.Context, dir string) error {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(context.Context, *river.Job[noopArgs]) error { p.worked.Add(1); return nil }))
 	p.client, err = river.NewClient(riverpgxv5.New(p.pool), &river.Config{Workers: workers, Logger: slog.New(slog.DiscardHandler),
-		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlerSlots}}, FetchCooldown: 10 * time.Millisecond, FetchPollInterval: 50 * time.Millisecond})
+		Queues:        map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlerSlots}},
+		FetchCooldown: 10 * time.Millisecond, FetchPollInterval: 50 * time.Millisecond})
 	if err != nil {
 		return err
 	}
@@ -133,7 +136,8 @@ func (p *asynqPeer) start(ctx context.Context, dir string) (err error) {
 	socket := filepath.Join(dir, "redis.sock")
 	opt := asynq.RedisClientOpt{Network: "unix", Addr: socket, PoolSize: 300}
 	p.client = asynq.NewClient(opt)
-	p.redis, err = serve(ctx, filepath.Join(dir, "redis.log"), p.client.Ping, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "", "--appendonly", "yes", "--appendfsync", "always")
+	p.redis, err = serve(ctx, filepath.Join(dir, "redis.log"), p.client.Ping, "redis-server", "--port", "0", "--unixsocket", socket,
+		"--dir", dir, "--save", "", "--appendonly", "yes", "--appendfsync", "always")
 	if err != nil {
 		return err
 	}
@@ -199,7 +203,8 @@ func (p *sqlitePeer) start(ctx context.Context, dir string) (err error) {
 
 func (p *sqlitePeer) run(ctx context.Context, n int) error {
 	const together = 1000
-	for _, stmt := range []string{"INSERT INTO job (id, state, spec) VALUES (?, 'pending', '{\"handler\":\"noop\"}')", "UPDATE job SET state = 'succeeded' WHERE id = ?"} {
+	for _, stmt := range []string{"INSERT INTO job (id, state, spec) VALUES (?, 'pending', '{\"handler\":\"noop\"}')",
+		"UPDATE job SET state = 'succeeded' WHERE id = ?"} {
 		for at := 0; at < n; at += together {
 			if err := p.write(ctx, stmt, p.next+at, p.next+min(n, at+together)); err != nil {
 				return err

@@ -61,7 +61,8 @@ func Open(cfg Config) (*Membership, error) {
 	if err := m.create(); err != nil {
 		stop()
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "gossip on %s: %v", cfg.Listen, err).
-			WithHint("check whether another node is running here; choose another address with --gossip-listen, or set the address that other nodes reach with --advertise")
+			WithHint("check whether another node is running here; " +
+				"choose another address with --gossip-listen, or set the address that other nodes reach with --advertise")
 	}
 	m.running.Go(func() { m.pump(ctx) })
 	m.running.Go(func() { m.rejoin(ctx) })

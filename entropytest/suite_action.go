@@ -165,7 +165,8 @@ func testActionApproval(s *suite) {
 // letters, and is replayed as another action or dropped, each once
 func testDeadLetters(s *suite) {
 	for _, id := range []string{"a", "b"} {
-		s.request(`{"id":"` + id + `","ts":"2099-01-01T00:00:00Z","event_type":"action.requested","idempotency_key":"k` + id + `","attrs":{"command":"notify","ttl_sec":1,"kept":1}}`)
+		s.request(`{"id":"` + id + `","ts":"2099-01-01T00:00:00Z","event_type":"action.requested","idempotency_key":"k` +
+			id + `","attrs":{"command":"notify","ttl_sec":1,"kept":1}}`)
 	}
 	for _, id := range []entropy.ActionID{"a", "b"} {
 		info, err := s.Service.WaitAction(s.ctx, id, patience)

@@ -209,7 +209,8 @@ func testArtifacts(s *suite) {
 	_, _, err = s.Service.OpenArtifact(s.ctx, id, "out/data.bin")
 	s.wantCode(err, entropy.CodeNotFound) // not before the job has succeeded
 	c := w.exit(a, 0)
-	c.Artifacts = []entropy.Artifact{{Name: "out/data.bin", SHA256: u.SHA256, Size: u.Size}, {Name: "ü #1?%2F.txt", SHA256: bad.SHA256, Size: 5}, w.stage(a, "empty", nil)}
+	c.Artifacts = []entropy.Artifact{{Name: "out/data.bin", SHA256: u.SHA256, Size: u.Size},
+		{Name: "ü #1?%2F.txt", SHA256: bad.SHA256, Size: 5}, w.stage(a, "empty", nil)}
 	w.accept(c)
 	if j := s.ended(id, entropy.Succeeded); !slices.Equal(j.Artifacts, c.Artifacts) {
 		s.Fatalf("artifacts: %+v", j.Artifacts)

@@ -129,22 +129,31 @@ func testGroupRefused(s *suite) {
 		code entropy.Code
 		says string
 	}{
-		"unknown":   {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "nobody"))}, entropy.CodeNotFound, "nobody"},
-		"itself":    {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "g2"))}, entropy.CodeInvalid, "g2 after g2"},
-		"cycle":     {[]entropy.Submission{sub("g1", after(once(), "g3")), sub("g2", after(once(), "g1")), sub("g3", after(once(), "g2:end"))}, entropy.CodeInvalid, "after"},
-		"one bad":   {[]entropy.Submission{sub("g1", once()), sub("g2", after(entropy.JobSpec{}, "g1"))}, entropy.CodeInvalid, "command"},
-		"atomic":    {[]entropy.Submission{{ID: "g1", Spec: once(), Atomic: true}, sub("g2", entropy.JobSpec{})}, entropy.CodeInvalid, "command"},
-		"twice":     {[]entropy.Submission{sub("g1", once()), sub("g1", after(once(), "g1"))}, entropy.CodeInvalid, "twice"},
-		"bad on":    {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "g1:later"))}, entropy.CodeInvalid, "later"},
-		"member":    {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: after(once(), "g2.0"), Array: &entropy.ArraySpec{Last: 1}}}, entropy.CodeInvalid, "after"},
-		"forged":    {[]entropy.Submission{sub("g1", once()), {ID: "g2", Atomic: true, Spec: entropy.JobSpec{Command: []string{"x"}, Array: &entropy.ArrayMember{Of: "g1"}}}}, entropy.CodeInvalid, "array"},
-		"backwards": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{First: 2, Last: 1}}}, entropy.CodeInvalid, "ends before"},
-		"negative":  {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{First: -2, Last: 1}}}, entropy.CodeInvalid, "index"},
-		"huge":      {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 999_999_999}}}, entropy.CodeTooLarge, "1000000000"},
-		"overflow":  {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: math.MaxInt / 2}}}, entropy.CodeInvalid, "index"},
-		"two kinds": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 3, Lines: []string{"x"}}}}, entropy.CodeInvalid, "not both"},
-		"heavy":     {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: entropy.MaxArray - 1}}}, entropy.CodeTooLarge, "MiB"},
-		"long":      {[]entropy.Submission{sub("g1", once()), {ID: entropy.JobID(strings.Repeat("x", 63)), Spec: once(), Array: &entropy.ArraySpec{Last: 1}}}, entropy.CodeInvalid, "member"},
+		"unknown": {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "nobody"))}, entropy.CodeNotFound, "nobody"},
+		"itself":  {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "g2"))}, entropy.CodeInvalid, "g2 after g2"},
+		"cycle": {[]entropy.Submission{sub("g1", after(once(), "g3")), sub("g2", after(once(), "g1")), sub("g3", after(once(), "g2:end"))},
+			entropy.CodeInvalid, "after"},
+		"one bad": {[]entropy.Submission{sub("g1", once()), sub("g2", after(entropy.JobSpec{}, "g1"))}, entropy.CodeInvalid, "command"},
+		"atomic":  {[]entropy.Submission{{ID: "g1", Spec: once(), Atomic: true}, sub("g2", entropy.JobSpec{})}, entropy.CodeInvalid, "command"},
+		"twice":   {[]entropy.Submission{sub("g1", once()), sub("g1", after(once(), "g1"))}, entropy.CodeInvalid, "twice"},
+		"bad on":  {[]entropy.Submission{sub("g1", once()), sub("g2", after(once(), "g1:later"))}, entropy.CodeInvalid, "later"},
+		"member": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: after(once(), "g2.0"), Array: &entropy.ArraySpec{Last: 1}}},
+			entropy.CodeInvalid, "after"},
+		"forged": {[]entropy.Submission{sub("g1", once()),
+			{ID: "g2", Atomic: true, Spec: entropy.JobSpec{Command: []string{"x"}, Array: &entropy.ArrayMember{Of: "g1"}}}}, entropy.CodeInvalid, "array"},
+		"backwards": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{First: 2, Last: 1}}},
+			entropy.CodeInvalid, "ends before"},
+		"negative": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{First: -2, Last: 1}}}, entropy.CodeInvalid, "index"},
+		"huge": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 999_999_999}}},
+			entropy.CodeTooLarge, "1000000000"},
+		"overflow": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: math.MaxInt / 2}}},
+			entropy.CodeInvalid, "index"},
+		"two kinds": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 3, Lines: []string{"x"}}}},
+			entropy.CodeInvalid, "not both"},
+		"heavy": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: entropy.MaxArray - 1}}},
+			entropy.CodeTooLarge, "MiB"},
+		"long": {[]entropy.Submission{sub("g1", once()), {ID: entropy.JobID(strings.Repeat("x", 63)), Spec: once(), Array: &entropy.ArraySpec{Last: 1}}},
+			entropy.CodeInvalid, "member"},
 	} {
 		_, err := s.Service.Submit(s.ctx, c.subs)
 		if entropy.ErrorCode(err) != c.code || !strings.Contains(fmt.Sprint(err), c.says) {
@@ -169,7 +178,8 @@ func heavy() entropy.JobSpec {
 
 // proves J-5: repeating a call is harmless, changing it is a conflict of the whole
 func testGroupRepeat(s *suite) {
-	subs := []entropy.Submission{{ID: "a", Spec: once()}, {ID: "b", Spec: after(once(), "a", "c:end")}, {ID: "c", Spec: once(), Array: &entropy.ArraySpec{Last: 2}}}
+	subs := []entropy.Submission{{ID: "a", Spec: once()}, {ID: "b", Spec: after(once(), "a", "c:end")},
+		{ID: "c", Spec: once(), Array: &entropy.ArraySpec{Last: 2}}}
 	s.all(subs...)
 	res, err := s.Service.Submit(s.ctx, subs)
 	s.must(err)
@@ -185,7 +195,8 @@ func testGroupRepeat(s *suite) {
 	s.wantCode(err, entropy.CodeConflict)
 	_, err = s.Service.Job(s.ctx, "d")
 	s.wantCode(err, entropy.CodeNotFound)
-	for _, sub := range []entropy.Submission{{ID: "a", Spec: once(), Array: &entropy.ArraySpec{Last: 1}}, {ID: "x", Spec: after(entropy.JobSpec{Command: []string{"no"}}, "a")}} {
+	for _, sub := range []entropy.Submission{{ID: "a", Spec: once(), Array: &entropy.ArraySpec{Last: 1}},
+		{ID: "x", Spec: after(entropy.JobSpec{Command: []string{"no"}}, "a")}} {
 		sub.ID = map[entropy.JobID]entropy.JobID{"a": "a", "x": "b"}[sub.ID]
 		_, err = s.Service.Submit(s.ctx, []entropy.Submission{sub})
 		s.wantCode(err, entropy.CodeConflict)
@@ -214,12 +225,14 @@ func testArray(s *suite) {
 	spec := once()
 	spec.Command = []string{"run", "{}", "x{}y"}
 	ids := s.all(entropy.Submission{ID: "arr", Spec: spec, Array: &entropy.ArraySpec{First: 2, Last: 4}},
-		entropy.Submission{ID: "lines", Spec: entropy.JobSpec{Command: []string{"run", "@", "{}"}}, Array: &entropy.ArraySpec{Lines: []string{"one", "", "{}"}, Replace: "@"}, Hold: true})
+		entropy.Submission{ID: "lines", Spec: entropy.JobSpec{Command: []string{"run", "@", "{}"}},
+			Array: &entropy.ArraySpec{Lines: []string{"one", "", "{}"}, Replace: "@"}, Hold: true})
 	if !slices.Equal(ids, []entropy.JobID{"arr", "lines"}) {
 		s.Fatalf("IDs %v", ids)
 	}
 	j := s.job("arr.3")
-	if !slices.Equal(j.Spec.Command, []string{"run", "3", "x3y"}) || j.Spec.Env[entropy.EnvIndex] != "3" || j.Spec.Array == nil || *j.Spec.Array != (entropy.ArrayMember{Of: "arr", Index: 3}) {
+	if !slices.Equal(j.Spec.Command, []string{"run", "3", "x3y"}) || j.Spec.Env[entropy.EnvIndex] != "3" ||
+		j.Spec.Array == nil || *j.Spec.Array != (entropy.ArrayMember{Of: "arr", Index: 3}) {
 		s.Fatalf("member: %+v", j.Spec)
 	}
 	if j := s.job("lines.2"); !slices.Equal(j.Spec.Command, []string{"run", "{}", "{}"}) || j.Spec.Env[entropy.EnvLine] != "{}" || !j.Held {
@@ -229,7 +242,8 @@ func testArray(s *suite) {
 		s.Fatalf("{} without an array: %v", plain.Spec.Command)
 	}
 	whole := s.wantState("arr", entropy.Pending)
-	if whole.Array == nil || whole.Array.Count != 3 || whole.Array.First != 2 || whole.Array.Last != 4 || whole.Array.States[entropy.Pending] != 3 || whole.Spec.Command[1] != "{}" {
+	if whole.Array == nil || whole.Array.Count != 3 || whole.Array.First != 2 ||
+		whole.Array.Last != 4 || whole.Array.States[entropy.Pending] != 3 || whole.Spec.Command[1] != "{}" {
 		s.Fatalf("the whole: %+v %+v", whole, whole.Array)
 	}
 	page, err := s.Service.Jobs(s.ctx, entropy.JobFilter{Array: "arr"})
@@ -351,7 +365,8 @@ func testBulk(s *suite) {
 		spec.Queue, spec.Tenant = []string{"", "night"}[i%2], []string{"a", "b"}[i%2]
 		ids = append(ids, s.submit(spec))
 	}
-	for _, r := range []entropy.BulkRequest{{Verb: entropy.VerbCancel}, {Verb: "burn", Filter: entropy.JobFilter{Queue: "night"}}, {Verb: entropy.VerbHold, Dependents: true, IDs: ids},
+	for _, r := range []entropy.BulkRequest{{Verb: entropy.VerbCancel},
+		{Verb: "burn", Filter: entropy.JobFilter{Queue: "night"}}, {Verb: entropy.VerbHold, Dependents: true, IDs: ids},
 		{Verb: entropy.VerbHold, IDs: ids, Filter: entropy.JobFilter{Queue: "night"}}, {Verb: entropy.VerbPrioritize, Priority: 101, IDs: ids}} {
 		_, err := s.Service.Bulk(s.ctx, r)
 		s.wantCode(err, entropy.CodeInvalid)
@@ -383,10 +398,12 @@ func testBulk(s *suite) {
 	}
 	reply, err = s.Service.Bulk(s.ctx, entropy.BulkRequest{Verb: entropy.VerbCancel, IDs: []entropy.JobID{ids[0], "nope", ids[1]}})
 	s.must(err)
-	if len(reply.Items) != 3 || reply.Items[0].State != entropy.Canceled || entropy.ErrorCode(orNil(reply.Items[1].Error)) != entropy.CodeNotFound || reply.Items[2].Error != nil {
+	if len(reply.Items) != 3 || reply.Items[0].State != entropy.Canceled ||
+		entropy.ErrorCode(orNil(reply.Items[1].Error)) != entropy.CodeNotFound || reply.Items[2].Error != nil {
 		s.Fatalf("by ID: %+v", reply.Items)
 	}
-	reply, err = s.Service.Bulk(s.ctx, entropy.BulkRequest{Verb: entropy.VerbRetry, Filter: entropy.JobFilter{Queue: "night"}, Operation: entropy.Operation{ID: "again"}})
+	reply, err = s.Service.Bulk(s.ctx, entropy.BulkRequest{Verb: entropy.VerbRetry,
+		Filter: entropy.JobFilter{Queue: "night"}, Operation: entropy.Operation{ID: "again"}})
 	s.must(err)
 	if len(reply.Items) != 1 || reply.Items[0].ID != ids[1] || s.job(reply.Items[0].New).Spec.RetryOf != ids[1] {
 		s.Fatalf("retry: %+v", reply)

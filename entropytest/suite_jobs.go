@@ -15,7 +15,8 @@ import (
 func testSubmit(s *suite) {
 	id := s.submit(command("echo", "hello"))
 	j := s.wantState(id, entropy.Pending)
-	if j.ID != id || j.QueueName() != entropy.DefaultQueue || j.CreatedAt.IsZero() || j.EligibleAt == nil || !slices.Equal(j.Spec.Command, []string{"echo", "hello"}) {
+	if j.ID != id || j.QueueName() != entropy.DefaultQueue || j.CreatedAt.IsZero() ||
+		j.EligibleAt == nil || !slices.Equal(j.Spec.Command, []string{"echo", "hello"}) {
 		s.Fatalf("job: %+v", j)
 	}
 	res, err := s.Service.Submit(s.ctx, []entropy.Submission{{Spec: command("true")}})
@@ -164,7 +165,8 @@ func testLife(s *suite) {
 	}
 	s.wantState(id, entropy.Assigned)
 	w.ack(a)
-	if j := s.wantState(id, entropy.Running); j.StartedAt == nil || j.Attempt != 1 || j.LastAttempt().WorkerID != "w1" || j.LastAttempt().AssignmentID != a.AssignmentID {
+	if j := s.wantState(id, entropy.Running); j.StartedAt == nil || j.Attempt != 1 ||
+		j.LastAttempt().WorkerID != "w1" || j.LastAttempt().AssignmentID != a.AssignmentID {
 		s.Fatalf("running: %+v", j)
 	}
 	w.accept(w.exit(a, 0))
@@ -193,7 +195,8 @@ func testJobRoundTrip(s *suite) {
 		Name: "naïve <b>&\u2028 \"name\"", Command: []string{"sh", "-c", "echo '\t\\'"}, Env: map[string]string{"A": "1", "B": "zwei\n"}, Cwd: "/tmp",
 		Queue: "q", Tenant: "t", Priority: -7, Labels: map[string]string{"k": "v"}, Require: map[string]string{"zone": "w1"},
 		Inputs: []entropy.Input{{Path: "in/put.txt", SHA256: hash(content), Size: 5, Mode: 0o755}}, Artifacts: []string{"*.txt"},
-		Retry:      entropy.RetryPolicy{MaxAttempts: 4, MaxLosses: 6, Backoff: entropy.Duration(time.Second), BackoffCap: entropy.Duration(time.Minute), NonRetryable: []int{2, 64}},
+		Retry: entropy.RetryPolicy{MaxAttempts: 4, MaxLosses: 6, Backoff: entropy.Duration(time.Second),
+			BackoffCap: entropy.Duration(time.Minute), NonRetryable: []int{2, 64}},
 		Disconnect: entropy.Disconnect{Worker: entropy.DisconnectContinue, ReassignAfter: entropy.Duration(time.Second), LateResult: entropy.LateDiscard},
 		RunTimeout: entropy.Duration(90 * time.Second), AckTimeout: entropy.Duration(20 * time.Second), QueueTimeout: entropy.Duration(time.Hour),
 		Grace: entropy.Duration(1500 * time.Millisecond), NotAfter: &deadline,

@@ -109,7 +109,8 @@ func testRefuse(s *suite) {
 	w1, w2 := s.node("w1"), s.node("w2")
 	refuse := func(n *node, a entropy.Assignment, transient bool) {
 		s.Helper()
-		req := entropy.RefuseRequest{Incarnation: n.incarnation, Items: []entropy.Refusal{{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: "not here", Transient: transient}}}
+		req := entropy.RefuseRequest{Incarnation: n.incarnation,
+			Items: []entropy.Refusal{{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: "not here", Transient: transient}}}
 		for range 2 { // repeating it is harmless
 			res, err := n.Refuse(s.ctx, req)
 			s.must(err)
@@ -137,7 +138,8 @@ func testRefusedByAll(s *suite) {
 	id := s.submit(command("/not/allowed"))
 	for _, w := range []*node{s.node("w1"), s.node("w2")} {
 		a := w.claimOne()
-		_, err := w.Refuse(s.ctx, entropy.RefuseRequest{Incarnation: w.incarnation, Items: []entropy.Refusal{{JobID: id, AssignmentID: a.AssignmentID, Message: "not allowed"}}})
+		_, err := w.Refuse(s.ctx, entropy.RefuseRequest{Incarnation: w.incarnation,
+			Items: []entropy.Refusal{{JobID: id, AssignmentID: a.AssignmentID, Message: "not allowed"}}})
 		s.must(err)
 	}
 	if j := s.ended(id, entropy.Failed); j.Reason != entropy.ReasonPolicy || !strings.Contains(j.Message, "not allowed") {

@@ -93,7 +93,8 @@ func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
 	if req.Init {
 		r.LocationID = ""
 	}
-	res, err := r.take(ctx, backup.Config{Dir: req.Dir, Place: req.Place, KeyFile: req.KeyFile, Keep: max(0, req.Keep), Version: req.Version, Repair: req.Repair, Progress: req.Progress, Now: time.Now})
+	res, err := r.take(ctx, backup.Config{Dir: req.Dir, Place: req.Place, KeyFile: req.KeyFile,
+		Keep: max(0, req.Keep), Version: req.Version, Repair: req.Repair, Progress: req.Progress, Now: time.Now})
 	noData := res.ClusterID == "" && entropy.ErrorCode(err) == entropy.CodeNotFound
 	if noData || errors.Is(err, context.Canceled) || errors.Is(err, backup.ErrLocked) {
 		return res, err // this says nothing about the directory's backups

@@ -75,7 +75,8 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 		return retention.LostFiles(ctx, dir, JournalFile, gone)
 	}
 	if pair, _ := plane.ReadRecord(conf.Dir); pair != nil && !pair.Leads() { // a damaged record is no reason to have no backup
-		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict, "%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
+		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict,
+			"%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
 	}
 	res, err := backup.Take(ctx, conf)
 	if errors.Is(err, context.Canceled) {
@@ -118,7 +119,8 @@ func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (back
 	}
 	r.ScrubbedAt, r.ScrubDue, r.Damage = new(conf.Now().UTC()), false, ""
 	if n := len(res.Damaged); n > 0 {
-		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s", n, res.Backups, VerifyBackupsCommand(r.Place, conf.Dir, conf.KeyFile))
+		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s",
+			n, res.Backups, VerifyBackupsCommand(r.Place, conf.Dir, conf.KeyFile))
 	}
 	switch { // a scrub replays no journal, so it cannot verify a backup itself
 	case newestDamaged(&res), res.Newest < r.Verified: // or the verified one is gone

@@ -95,7 +95,8 @@ func (s *backupSchedule) step(ctx context.Context) error {
 		s.log.Error("the scrub of the backups failed", "to", s.conf.To, "error", err)
 		return err
 	}
-	s.log.Info("scrubbed the backups", "to", s.conf.To, "backups", res.Backups, "pieces", res.Pieces, "repaired", res.Repaired, "damaged", len(res.Damaged), "incomplete", len(res.Incomplete))
+	s.log.Info("scrubbed the backups", "to", s.conf.To, "backups", res.Backups, "pieces", res.Pieces,
+		"repaired", res.Repaired, "damaged", len(res.Damaged), "incomplete", len(res.Incomplete))
 	if newestDamaged(&res) { // replace it now, and back off in case that one rots too
 		return errors.Join(errors.New("the newest backup was damaged"), s.backUp(ctx, 0))
 	}

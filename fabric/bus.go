@@ -96,7 +96,8 @@ func readRoots(path string) (*x509.CertPool, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).WithHint("use the PEM file of the CA that signed the NATS servers' certificates")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).
+			WithHint("use the PEM file of the CA that signed the NATS servers' certificates")
 	}
 	return roots, nil
 }
@@ -114,7 +115,8 @@ func (b *BusConfig) Validate() error {
 	case b.URL != "" && embedded:
 		return entropy.Errorf(entropy.CodeInvalid, "an external and an embedded NATS server cannot be used together").WithHint("remove --nats or --nats-listen")
 	case b.URL == "" && external:
-		return entropy.Errorf(entropy.CodeInvalid, "a credential, CA or replica count for an external NATS server is set, but no server is").WithHint("set the server with --nats nats://HOST:4222")
+		return entropy.Errorf(entropy.CodeInvalid, "a credential, CA or replica count for an external NATS server is set, but no server is").
+			WithHint("set the server with --nats nats://HOST:4222")
 	}
 	if b.Listen != "" {
 		if _, _, err := net.SplitHostPort(b.Listen); err != nil {

@@ -247,7 +247,8 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 			WithHint("remove --trust-lan or --insecure; on loopback, add --tls")
 	}
 	if c.AllowStandby && c.Insecure {
-		return false, entropy.Errorf(entropy.CodeInvalid, "a standby cannot be used over plain HTTP, which would expose all keys on the network").WithHint("remove --allow-standby or --insecure")
+		return false, entropy.Errorf(entropy.CodeInvalid, "a standby cannot be used over plain HTTP, which would expose all keys on the network").
+			WithHint("remove --allow-standby or --insecure")
 	}
 	return secure, nil
 }
@@ -398,8 +399,10 @@ func (c *Control) Run(ctx context.Context) error {
 	go func() {
 		select {
 		case theirs := <-c.overtaken:
-			cancel(entropy.Errorf(entropy.CodeConflict, "a client or worker has seen position %s, which this journal does not have: another control plane has taken over, or this is an older copy", theirs).
-				WithHint("use the newer control plane; this one's data directory is left unchanged. If the newer one is permanently gone, run: entropy promote --data %s --old-is-dead", c.cfg.DataDir))
+			cancel(entropy.Errorf(entropy.CodeConflict,
+				"a client or worker has seen position %s, which this journal does not have: another control plane has taken over, or this is an older copy", theirs).
+				WithHint("use the newer control plane; this one's data directory is left unchanged. "+
+					"If the newer one is permanently gone, run: entropy promote --data %s --old-is-dead", c.cfg.DataDir))
 		case <-c.journal.Fatal():
 			cancel(cmp.Or[error](persistence.Check(c.cfg.DataDir), entropy.Errorf(entropy.CodeUnavailable, "the journal failed: %v", c.journal.Err()).
 				WithHint("restart the control plane; it recovers everything that was acknowledged")))

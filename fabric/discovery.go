@@ -177,8 +177,9 @@ func (f *finder) credential() (discovery.AskConfig, error) {
 		return discovery.AskConfig{}, err
 	}
 	if f.cfg.TokenFile == "" {
-		return discovery.AskConfig{}, entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot identify its control plane").
-			WithHint("copy the control plane's worker.token to this machine and pass it with --token-file")
+		return discovery.AskConfig{},
+			entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot identify its control plane").
+				WithHint("copy the control plane's worker.token to this machine and pass it with --token-file")
 	}
 	token, err := identity.ReadSecretFile(f.cfg.TokenFile)
 	if err != nil {

@@ -27,7 +27,9 @@ func (c *Control) checkSuperseded(context.Context) error {
 	if err != nil || theirs == (entropy.Position{}) {
 		return err
 	}
-	return entropy.Errorf(entropy.CodeConflict, "this control plane refuses to start: its journal ends at %s, but position %s has been seen, so another control plane has taken over or an older copy was restored", c.position(), theirs).
+	return entropy.Errorf(entropy.CodeConflict,
+		"this control plane refuses to start: its journal ends at %s, but position %s has been seen, "+
+			"so another control plane has taken over or an older copy was restored", c.position(), theirs).
 		WithHint("use the newer control plane; if it is permanently gone, make this one take over with: entropy promote --data %s --old-is-dead", c.cfg.DataDir)
 }
 
@@ -56,7 +58,8 @@ func SupersededBy(dir string) (uint64, error) {
 // recorded here from now on would be lost, so nothing is. The journal is kept as it is.
 func (c *Control) superseded(theirs entropy.Position) {
 	err := identity.WriteSecretFile(filepath.Join(c.cfg.DataDir, SupersededFile), theirs.String())
-	c.cfg.Logger.Error("stopping: a client or worker has seen a position that this journal does not have; another control plane has taken over, or this is an older copy",
+	c.cfg.Logger.Error(
+		"stopping: a client or worker has seen a position that this journal does not have; another control plane has taken over, or this is an older copy",
 		"at", c.position(), "seen", theirs, "error", err)
 	c.overtaken <- theirs
 }
@@ -77,7 +80,8 @@ func readSuperseded(dir string) (pos entropy.Position, err error) {
 		pos.Epoch, err = strconv.ParseUint(text, 10, 64)
 	}
 	if err != nil {
-		return pos, entropy.Errorf(entropy.CodeInvalid, "%s does not contain a journal position", path).WithHint("the control plane writes this file; remove it if it is damaged")
+		return pos, entropy.Errorf(entropy.CodeInvalid, "%s does not contain a journal position", path).
+			WithHint("the control plane writes this file; remove it if it is damaged")
 	}
 	return pos, nil
 }

@@ -190,7 +190,8 @@ func (h *pairHost) Demote(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), note.Remove(dir, SupersededFile), note.Remove(dir, URLFile), note.Remove(dir, followedFile)); err != nil {
+	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), note.Remove(dir, SupersededFile),
+		note.Remove(dir, URLFile), note.Remove(dir, followedFile)); err != nil {
 		return err
 	}
 	return backup.Demote(ctx, dir, position)

@@ -139,7 +139,8 @@ func (c *Control) fence(ctx context.Context) {
 	for {
 		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
 		if !retry.Unanswered(err) && ctx.Err() == nil {
-			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", note.Remove(c.cfg.DataDir, followedFile))
+			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it",
+				"server", old.Server, "answer", err, "error", note.Remove(c.cfg.DataDir, followedFile))
 			return
 		}
 		if retry.Sleep(ctx, fenceInterval) != nil {

@@ -126,7 +126,8 @@ func (r *Restoration) takeOver(ctx context.Context, path string, files *backup.R
 		if !journalDamaged(files) {
 			return err
 		}
-		files.Warnings = append(files.Warnings, "the damaged journal's tokens and --no-retry jobs cannot be listed; after entropy repair, the control plane holds those jobs")
+		files.Warnings = append(files.Warnings,
+			"the damaged journal's tokens and --no-retry jobs cannot be listed; after entropy repair, the control plane holds those jobs")
 	}
 	if len(files.Damaged) == 0 {
 		return nil

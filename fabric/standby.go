@@ -93,7 +93,8 @@ func checkStandby(dir string) error {
 		return ErrPromoted
 	}
 	if left, err := backup.Stamps(dir); err != nil || len(left) > 0 {
-		return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty and is not a standby's data directory", dir).WithHint("set --data to a new directory; if this one was promoted, start it with: entropy control --data %s", dir))
+		return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty and is not a standby's data directory", dir).
+			WithHint("set --data to a new directory; if this one was promoted, start it with: entropy control --data %s", dir))
 	}
 	return nil
 }
@@ -105,7 +106,8 @@ func keepFollowing(ctx context.Context, client *entropy.Client, dir string, told
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it was told to end
 		}
-		if code := entropy.ErrorCode(err); code == entropy.CodeForbidden || code == entropy.CodeNotFound || code == entropy.CodeInvalid || code == entropy.CodeDiskFull {
+		if code := entropy.ErrorCode(err); code == entropy.CodeForbidden ||
+			code == entropy.CodeNotFound || code == entropy.CodeInvalid || code == entropy.CodeDiskFull {
 			return err
 		}
 		told(backup.Commit{}, err)
@@ -178,7 +180,8 @@ func sameCluster(ctx context.Context, client *entropy.Client, dir string) (strin
 		mine = credential.Cluster
 	}
 	if mine != "" && mine != status.ClusterID {
-		return "", entropy.Errorf(entropy.CodeInvalid, "%s is a copy of cluster %s, but %s serves cluster %s; use a new --data directory", dir, mine, client.Server(), status.ClusterID)
+		return "", entropy.Errorf(entropy.CodeInvalid, "%s is a copy of cluster %s, but %s serves cluster %s; use a new --data directory",
+			dir, mine, client.Server(), status.ClusterID)
 	}
 	return status.ClusterID, nil
 }
@@ -193,7 +196,8 @@ func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan st
 			return
 		}
 		// An older control plane has no such route. After another error, the next report counts.
-		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound || retry.Sleep(ctx, 2*time.Second) != nil {
+		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound ||
+			retry.Sleep(ctx, 2*time.Second) != nil {
 			return
 		}
 	}

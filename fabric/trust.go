@@ -32,9 +32,11 @@ func (c *Control) openIdentity(ctx context.Context) error {
 	}
 	signing := identity.Signing(c.cfg.SignedWorkers)
 	if !slices.Contains([]identity.Signing{identity.SignOnceSeen, identity.SignRequired, identity.SignIgnored}, signing) {
-		return entropy.Errorf(entropy.CodeInvalid, "invalid SignedWorkers value %q", signing).WithHint("use %s, %s, or an empty string", identity.SignRequired, identity.SignIgnored)
+		return entropy.Errorf(entropy.CodeInvalid, "invalid SignedWorkers value %q", signing).
+			WithHint("use %s, %s, or an empty string", identity.SignRequired, identity.SignIgnored)
 	}
-	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID, KnownPin: c.authority.Knows, SessionKey: c.sealer.Derive("sessions")})
+	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID,
+		KnownPin: c.authority.Knows, SessionKey: c.sealer.Derive("sessions")})
 	c.tokens = enroll.NewTokens(enroll.Config{Journal: c.journal, Auth: c.auth, Keyring: c.keys, Sealer: c.sealer, ClusterID: clusterID, Authority: c.authority,
 		Reserved: orders.ReservedNames, Logger: c.cfg.Logger})
 	if err := c.tokens.Load(ctx); err != nil {
@@ -65,13 +67,14 @@ func (c *Control) openIdentity(ctx context.Context) error {
 
 // openAuthority opens the authority by which the control plane proves itself.
 func (c *Control) openAuthority(ctx context.Context) (err error) {
-	c.authority, err = enroll.OpenAuthority(ctx, enroll.AuthorityConfig{Dir: c.cfg.DataDir, ClusterID: c.journal.ClusterID(), Journal: c.journal, Logger: c.cfg.Logger,
-		Silent: !c.secure && !api.Loopback(c.listener.Addr()),
-		Alive: func(ctx context.Context) ([]entropy.WorkerInfo, error) {
-			all, err := c.system.Workers(ctx)
-			return slices.DeleteFunc(all, func(w entropy.WorkerInfo) bool { return c.keys.Local(w.ID) }), err
-		},
-		Changed: func() { c.tokens.RenewFiles() }})
+	c.authority, err = enroll.OpenAuthority(ctx,
+		enroll.AuthorityConfig{Dir: c.cfg.DataDir, ClusterID: c.journal.ClusterID(), Journal: c.journal, Logger: c.cfg.Logger,
+			Silent: !c.secure && !api.Loopback(c.listener.Addr()),
+			Alive: func(ctx context.Context) ([]entropy.WorkerInfo, error) {
+				all, err := c.system.Workers(ctx)
+				return slices.DeleteFunc(all, func(w entropy.WorkerInfo) bool { return c.keys.Local(w.ID) }), err
+			},
+			Changed: func() { c.tokens.RenewFiles() }})
 	return err
 }
 

@@ -133,9 +133,11 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
+	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState),
+		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.withActorClients(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
-		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
+		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs,
+		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
@@ -166,11 +168,13 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	if cfg.Control != nil {
 		w.server = cfg.Control.URL
 		cfg.Control.keys.Exempt(cfg.Name)
-		return entropy.AsWorker(nearWorkers{cfg.Control.system, cfg.Control.vault}, entropy.Principal{Role: entropy.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
+		return entropy.AsWorker(nearWorkers{cfg.Control.system, cfg.Control.vault},
+			entropy.Principal{Role: entropy.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
 	}
 	if cfg.TrustLAN && cfg.TokenFile == "" {
 		var err error
-		cfg.Server, err = enroll.Pair(ctx, enroll.PairConfig{Dir: cfg.DataDir, Name: cfg.Name, Key: key, Server: cfg.Server, Proxy: cfg.Proxy, ShowCode: cfg.ShowCode, Logger: cfg.Logger})
+		cfg.Server, err = enroll.Pair(ctx, enroll.PairConfig{Dir: cfg.DataDir, Name: cfg.Name,
+			Key: key, Server: cfg.Server, Proxy: cfg.Proxy, ShowCode: cfg.ShowCode, Logger: cfg.Logger})
 		if err != nil {
 			return nil, err
 		}

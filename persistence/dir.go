@@ -161,7 +161,8 @@ func dirError(path string, err error) error {
 			WithHint("remove the file, or choose another --data")
 	case errors.Is(err, syscall.EROFS):
 		return entropy.Errorf(entropy.CodeInvalid, "the file system of %s is read-only", path).
-			WithHint("Linux remounts a file system read-only after a disk error: check dmesg, run fsck and mount it again; if the disk is broken, restore a backup on another disk")
+			WithHint("Linux remounts a file system read-only after a disk error: " +
+				"check dmesg, run fsck and mount it again; if the disk is broken, restore a backup on another disk")
 	case errors.Is(err, os.ErrPermission):
 		at := path
 		if e, ok := errors.AsType[*fs.PathError](err); ok {

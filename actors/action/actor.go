@@ -138,7 +138,8 @@ func (a *Actor) load(c *es.Context) error {
 
 // execute is the loop of the fabric: load, decide, append, apply. It returns when
 // the decision is durable, and reports whether there was anything to decide.
-func (a *Actor) execute(c *es.Context, op *entropy.OperationRecord, decide func(x *entropy.Action, now time.Time) ([]entropy.Event, error)) (changed bool, err error) {
+func (a *Actor) execute(c *es.Context, op *entropy.OperationRecord,
+	decide func(x *entropy.Action, now time.Time) ([]entropy.Event, error)) (changed bool, err error) {
 	for again := false; ; again = true {
 		if err := a.load(c); err != nil {
 			return false, err

@@ -38,7 +38,8 @@ func NotFound(id entropy.ActionID) error {
 }
 
 func (a *Actor) onReport(c *es.Context, m *Report) (entropy.ActionVerdict, error) {
-	v := entropy.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID, AttemptID: m.Report.AttemptID, Verdict: entropy.ReportRefused, Message: "action not found"}
+	v := entropy.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID,
+		AttemptID: m.Report.AttemptID, Verdict: entropy.ReportRefused, Message: "action not found"}
 	_, err := a.execute(c, nil, func(x *entropy.Action, now time.Time) (events []entropy.Event, err error) {
 		if x == nil {
 			return nil, nil

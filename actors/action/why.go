@@ -25,7 +25,8 @@ func (l *Line) Why(id entropy.ActionID, now time.Time) (why []entropy.Hurdle) {
 		if first == nil {
 			first = q.line[0]
 		}
-		add(entropy.HurdleEntity, "entropy explain "+string(first.id), "actions on the same entity run one at a time, and %s on %s is ahead of it", first.id, e.target)
+		add(entropy.HurdleEntity, "entropy explain "+string(first.id),
+			"actions on the same entity run one at a time, and %s on %s is ahead of it", first.id, e.target)
 	}
 	c := l.commands[e.command]
 	if c == nil {
@@ -35,11 +36,14 @@ func (l *Line) Why(id entropy.ActionID, now time.Time) (why []entropy.Hurdle) {
 	switch at := c.heldUntil(&rule, now); {
 	case at.Equal(now):
 	case !c.broken.IsZero() && c.probe != "":
-		add(entropy.HurdleCircuit, "entropy explain "+string(c.probe), "circuit breaker open: %d attempts of %s failed in a row; the outcome of %s decides whether more are issued", c.failed, e.command, c.probe)
+		add(entropy.HurdleCircuit, "entropy explain "+string(c.probe),
+			"circuit breaker open: %d attempts of %s failed in a row; the outcome of %s decides whether more are issued", c.failed, e.command, c.probe)
 	case !c.broken.IsZero():
-		add(entropy.HurdleCircuit, "entropy actions ls --command "+e.command+" --state failed", "circuit breaker open: %d attempts of %s failed in a row; a trial attempt is issued in %s", c.failed, e.command, at.Sub(now).Round(time.Second))
+		add(entropy.HurdleCircuit, "entropy actions ls --command "+e.command+" --state failed",
+			"circuit breaker open: %d attempts of %s failed in a row; a trial attempt is issued in %s", c.failed, e.command, at.Sub(now).Round(time.Second))
 	default:
-		add(entropy.HurdleRate, "entropy policy command "+e.command+" --rate 0", "it is waiting for the rate limit of %g orders of %s per second", rule.Rate, e.command)
+		add(entropy.HurdleRate, "entropy policy command "+e.command+" --rate 0",
+			"it is waiting for the rate limit of %g orders of %s per second", rule.Rate, e.command)
 	}
 	return why
 }

@@ -401,7 +401,8 @@ func (a *Analyzer) absent(w *wait, channel string, certain bool) {
 	case w.by != nil:
 		d.Why = []string{dueWords(w, a.config.Zone)}
 	case w.of == nil:
-		d.Why = []string{fmt.Sprintf("%s has not come again in %s, since %s; it usually comes every %s", w.series.step, waited, a.stamp(w.since), detect.Words(w.series.cadence.usual()))}
+		d.Why = []string{fmt.Sprintf("%s has not come again in %s, since %s; it usually comes every %s",
+			w.series.step, waited, a.stamp(w.since), detect.Words(w.series.cadence.usual()))}
 	default:
 		d.Cases = []string{w.of.id}
 		d.Why = []string{fmt.Sprintf("%s has not come in %s, since %s; half come within %s, 99 %% within %s", a.awaited(w), waited, a.stamp(w.since),

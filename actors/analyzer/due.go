@@ -55,7 +55,8 @@ func (a *Analyzer) followSchedule(s *series, at time.Time) {
 	}
 	d := Deviation{Entity: s.name(), Step: s.step, Channel: Schedule, Direction: "later", At: at, From: m.Since, To: at,
 		Bits: surprisal(m.P), P: m.P, Limit: limit, Bounded: true, N: float64(m.N),
-		Why: []string{fmt.Sprintf("the schedule has moved to %s, from %s: %d runs in a row since %s", m.To.Format("15:04"), m.From.Format("15:04"), m.Runs, m.Since.Format("Mon 2 Jan"))}}
+		Why: []string{fmt.Sprintf("the schedule has moved to %s, from %s: %d runs in a row since %s",
+			m.To.Format("15:04"), m.From.Format("15:04"), m.Runs, m.Since.Format("Mon 2 Jan"))}}
 	if m.To.Before(m.From) {
 		d.Direction = "earlier"
 	}

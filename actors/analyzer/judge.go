@@ -200,7 +200,8 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 		d.Why = []string{fmt.Sprintf("%s, %s came %s; it comes %s in %.0f %% of the cases", begun, x.Step, times(x.Times), times(usual), 100*share)}
 	case sequence.ByTime:
 		d.Step, d.Direction = c.last.step, "slower"
-		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s from %s; its waits usually add up to %s", detect.Words(c.at.Sub(c.from)), a.stamp(c.from), detect.Words(c.usual))}
+		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s from %s; its waits usually add up to %s",
+			detect.Words(c.at.Sub(c.from)), a.stamp(c.from), detect.Words(c.usual))}
 	default:
 		d.Direction = "whole"
 		d.Why = []string{begun + ", " + transition, fmt.Sprintf("its %d steps are rarer together than any one of them", x.Events)}

@@ -101,7 +101,8 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64
 			return false
 		}
 	}
-	d := Deviation{Entity: o.Entity, Step: o.Step, Channel: Value, Direction: "below", At: o.At, From: g.since, P: p, Limit: limit, N: e.n, Cases: examples(o.Case)}
+	d := Deviation{Entity: o.Entity, Step: o.Step, Channel: Value, Direction: "below",
+		At: o.At, From: g.since, P: p, Limit: limit, N: e.n, Cases: examples(o.Case)}
 	if g.worst, g.above = widening, above; above {
 		d.Direction = "above"
 	}

@@ -132,7 +132,8 @@ type Deviation struct {
 	JSD       float64
 	Why       []string
 	Cases     []string // examples
-	Repeats   int      // of late and missing: how many before it, since the last in time; of a whole case: how many were taken back; of an episode: how often it escalated
+	// of late and missing: how many before it, since the last in time; of a whole case: how many were taken back; of an episode: how often it escalated
+	Repeats int
 
 	Expected *baseline.Expectation // of late and missing
 }

@@ -54,5 +54,6 @@ func (a *Analyzer) levelWords(w *watched, g *gauge, since time.Time) string {
 	case &w.daily:
 		now, before = now+" on average", "at this time of day it"
 	}
-	return fmt.Sprintf("%s its usual range since %s, %s on %s; %s lay between %.4g and %.4g", side, a.stamp(since), now, a.stamp(r.at), before, r.base+e.low, r.base+e.high)
+	return fmt.Sprintf("%s its usual range since %s, %s on %s; %s lay between %.4g and %.4g",
+		side, a.stamp(since), now, a.stamp(r.at), before, r.base+e.low, r.base+e.high)
 }

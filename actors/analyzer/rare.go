@@ -106,11 +106,13 @@ func (a *Analyzer) rare(k *kind, c *openCase, id wayID, share float64, at time.T
 	switch {
 	case id.fewer:
 		d.Direction = "fewer"
-		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
+		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s",
+			step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
 	case most < 0.5:
 		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; most have none", step, times(id.times), a.stamp(c.from), 100*share)}
 	default:
-		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
+		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s",
+			step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
 	}
 	a.found = append(a.found, d)
 	said := Ended{Entity: d.Entity, Step: step, Channel: Sequence, Case: c.id, From: d.From, Repeats: d.Repeats}

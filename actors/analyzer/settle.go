@@ -127,7 +127,8 @@ func (a *Analyzer) changed(k *kind, c *openCase, change *sequence.Change) {
 	}
 	for i, s := range change.Why {
 		if i == 0 {
-			d.Why = append(d.Why, fmt.Sprintf("the order of steps has changed since %s: %s → %s now in %.0f %% of the times, before in %.0f %%", a.stamp(first.from), s.After, s.Then, 100*s.Is, 100*s.Was))
+			d.Why = append(d.Why, fmt.Sprintf("the order of steps has changed since %s: %s → %s now in %.0f %% of the times, before in %.0f %%",
+				a.stamp(first.from), s.After, s.Then, 100*s.Is, 100*s.Was))
 			continue
 		}
 		d.Why = append(d.Why, fmt.Sprintf("%s → %s: %.0f %% → %.0f %%", s.After, s.Then, 100*s.Was, 100*s.Is))

@@ -60,7 +60,8 @@ func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, s
 			n.fail(o.At)
 			if limit, yes := a.alarming(&n.tally, 3, o.At); yes && n.bad() <= n.n()/10 && !k.normal[n.step] {
 				x.lacking = n.step
-				a.raise(&x.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Skipped, At: o.At, From: n.since, P: n.p, Limit: limit, N: n.n(), Cases: examples(c.id),
+				a.raise(&x.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Skipped,
+					At: o.At, From: n.since, P: n.p, Limit: limit, N: n.n(), Cases: examples(c.id),
 					Why: []string{fmt.Sprintf("%d cases in a row since %s reached %s without %s; %s", n.length, a.stamp(n.since), s.step, k.model.Name(n.step), n.usually())}})
 			}
 		}

@@ -100,7 +100,8 @@ func (a *Analyzer) jam(w *wait, one *Deviation) {
 		return
 	}
 	s.missed, s.stalls.unended, s.stalls.limit = true, s.next.Unended(), w.expect.Missing
-	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
+	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled,
+		At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
 		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",
 			w.series.crowd.alarms, detect.Words(w.due.Sub(w.since)), a.awaited(w), a.stamp(w.since), detect.Words(w.expect.P50))}})
 }

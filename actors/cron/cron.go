@@ -184,7 +184,8 @@ func (a *Actor) onChange(m *Change) (any, error) {
 	}
 	born := next.Version == next.Born
 	if born && a.living >= entropy.MaxSchedules {
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "the limit of %d schedules has been reached", a.living).WithHint("delete unused schedules; list them with entropy schedule ls")
+		return nil, entropy.Errorf(entropy.CodeTooLarge, "the limit of %d schedules has been reached", a.living).
+			WithHint("delete unused schedules; list them with entropy schedule ls")
 	}
 	ch := a.change(m.Name, now, next, events)
 	ch.Operation = m.Operation

@@ -118,7 +118,8 @@ func (w *walker) forged() {
 		}
 		for _, cmd := range cmds {
 			if d, _ := w.s.job.Decide(w.cfg.Mutant.identify(w.s.job, cmd), epoch); len(d.Events) > 0 {
-				w.add(fmt.Sprintf("%s says %T of a%d", thief, cmd, i), w.s, true, true, breaks("INV-14", "%s did %s of a%d, which is not its own", thief, d.Events[0].Type, i))
+				w.add(fmt.Sprintf("%s says %T of a%d", thief, cmd, i), w.s, true, true,
+					breaks("INV-14", "%s did %s of a%d, which is not its own", thief, d.Events[0].Type, i))
 			}
 		}
 	}

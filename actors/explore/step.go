@@ -150,7 +150,8 @@ func (w *walker) release(i int) {
 		if cause == entropy.CauseRefused && a.started {
 			continue // who has started does not refuse
 		}
-		cmd := entropy.GiveBack{AssignmentID: name(i), WorkerID: workerName(a.worker), Cause: cause, NobodyLeft: cause == entropy.CauseRefused && w.nobodyLeft(a.worker)}
+		cmd := entropy.GiveBack{AssignmentID: name(i), WorkerID: workerName(a.worker),
+			Cause: cause, NobodyLeft: cause == entropy.CauseRefused && w.nobodyLeft(a.worker)}
 		w.decide(fmt.Sprintf("release a%d: %s", i, cause), cmd, epoch, nil)
 	}
 }

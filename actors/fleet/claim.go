@@ -37,10 +37,12 @@ func (s *Session) onClaim(c *es.Context, m *Claim) {
 	case m.Ahead < 0 || m.Ahead > entropy.MaxBatch:
 		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: ahead is %d (must be 0 to %d)", m.Ahead, entropy.MaxBatch))
 	case m.Want < 0 || m.Want+m.Ahead < 1 || m.Want > entropy.MaxBatch || m.ClaimSeq == 0:
-		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: want is %d (must be 1 to %d) and claim_seq is %d (must be at least 1)", m.Want, entropy.MaxBatch, m.ClaimSeq))
+		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: want is %d (must be 1 to %d) and claim_seq is %d (must be at least 1)",
+			m.Want, entropy.MaxBatch, m.ClaimSeq))
 	case !s.met:
 		// Its inventory gates its own claims.
-		reply.Send(nil, entropy.Errorf(entropy.CodeStale, "the control plane has restarted and does not know which assignments %s holds", s.id).WithHint("register again"))
+		reply.Send(nil, entropy.Errorf(entropy.CodeStale, "the control plane has restarted and does not know which assignments %s holds", s.id).
+			WithHint("register again"))
 	case s.claim != nil && m.ClaimSeq < s.claim.seq:
 		reply.Send(nil, olderClaim(m.ClaimSeq, s.claim.seq))
 	case s.claim != nil && m.ClaimSeq == s.claim.seq && !s.claim.done:

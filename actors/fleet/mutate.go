@@ -191,7 +191,8 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 	if err != nil {
 		return nil, err
 	}
-	end := entropy.EndLease{Cause: entropy.CauseForgotten, Message: "worker " + string(w.ID) + " registered again without the job, which may never have started", Uncounted: at.outage,
+	end := entropy.EndLease{Cause: entropy.CauseForgotten,
+		Message: "worker " + string(w.ID) + " registered again without the job, which may never have started", Uncounted: at.outage,
 		Before: w.Incarnation, Unproven: at.unproven}
 	if rebooted {
 		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"

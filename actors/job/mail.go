@@ -160,7 +160,8 @@ func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 	}
 	switch {
 	case after < box.Done:
-		return nil, entropy.Errorf(entropy.CodeConflict, "job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
+		return nil, entropy.Errorf(entropy.CodeConflict,
+			"job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
 	case after > box.Last: // as with the checkpoint of another job: later messages would be skipped
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
 	}

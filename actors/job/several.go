@@ -50,7 +50,8 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 		return true
 	}
 	if slices.ContainsFunc(ack.Places, func(p entropy.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
-		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient, Message: "its members restored different checkpoints"}
+		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID,
+			Cause: entropy.CauseTransient, Message: "its members restored different checkpoints"}
 		a.execute(c, step{cmd: back, then: func(_ *es.Context, _ *Outcome, err error) { a.answerJoining(nil, cmp.Or(err, errJoining(a.id))) }})
 		return true
 	}

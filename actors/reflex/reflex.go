@@ -237,7 +237,8 @@ func (r *Reflex) pass(ctx context.Context, now time.Time) {
 	if on := r.engine.Storming(now); on != r.storming {
 		r.storming = on
 		if on {
-			r.cfg.Logger.Warn("too many actions at once: all rules only suggest actions until the storm ends", slog.Int("at_most", r.set.Storm.AtMost), slog.Duration("within", r.set.Storm.Per))
+			r.cfg.Logger.Warn("too many actions at once: all rules only suggest actions until the storm ends",
+				slog.Int("at_most", r.set.Storm.AtMost), slog.Duration("within", r.set.Storm.Per))
 		} else {
 			r.cfg.Logger.Info("the storm of actions is over: each rule goes as far again as it says")
 		}

@@ -40,7 +40,8 @@ func (r *Reflex) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]e
 	switch f.State {
 	case "", entropy.SuggestionOpen, entropy.SuggestionRequested, entropy.SuggestionDismissed, entropy.SuggestionExpired, entropy.SuggestionRefused:
 	default:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown suggestion state %.60q", f.State).WithHint("the states are open, requested, dismissed, expired and refused")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown suggestion state %.60q", f.State).
+			WithHint("the states are open, requested, dismissed, expired and refused")
 	}
 	if f.Limit < 0 || f.Limit > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "limit is %d; it must be between 1 and %d", f.Limit, entropy.MaxBatch)

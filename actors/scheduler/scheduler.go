@@ -39,7 +39,8 @@ type Actor struct {
 // answer to an offer of before a crash is not taken for one of after it.
 func New(cfg Config) *Actor {
 	start := rand.Uint64()
-	return &Actor{cfg: cfg, claims: make(map[uint64]*claim), joint: make(map[uint64][]uint64), last: start, noClaim: start, plan: planner.New(new(entropy.Policy), cfg.Now())}
+	return &Actor{cfg: cfg, claims: make(map[uint64]*claim), joint: make(map[uint64][]uint64),
+		last: start, noClaim: start, plan: planner.New(new(entropy.Policy), cfg.Now())}
 }
 
 // Receive handles one message.

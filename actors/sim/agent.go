@@ -250,7 +250,8 @@ func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.D
 }
 
 func (a *agent) refuse(item *entropy.Assignment, transient bool) {
-	r := &entropy.RefuseRequest{Incarnation: a.inc, Items: []entropy.Refusal{{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy", Transient: transient}}}
+	r := &entropy.RefuseRequest{Incarnation: a.inc,
+		Items: []entropy.Refusal{{JobID: item.JobID, AssignmentID: item.AssignmentID, Message: "policy", Transient: transient}}}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		if !answered || err != nil && retryable(err) {
 			a.later(100*time.Millisecond, func() { a.refuse(item, transient) })

@@ -161,7 +161,8 @@ func (k *checker) beat(s *session, h *entropy.Heartbeat) {
 		last = lastBeat{}
 	}
 	if h.Incarnation != incarnation || h.Incarnation < last.incarnation || h.Incarnation == last.incarnation && h.Seq <= last.seq {
-		k.w.fail(HeartbeatOrder, "%s: heartbeat (%d, %d) was applied after (%d, %d); the incarnation is %d", s.id, h.Incarnation, h.Seq, last.incarnation, last.seq, incarnation)
+		k.w.fail(HeartbeatOrder, "%s: heartbeat (%d, %d) was applied after (%d, %d); the incarnation is %d",
+			s.id, h.Incarnation, h.Seq, last.incarnation, last.seq, incarnation)
 	}
 	k.beats[s.id] = lastBeat{s.c, h.Incarnation, h.Seq, k.listened() - s.overlooked()}
 }

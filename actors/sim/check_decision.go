@@ -141,8 +141,10 @@ func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice)
 			if k.w.cfg.Ahead && q.Priority() <= j.Priority() {
 				continue // it may be earmarked for another worker, or have been
 			}
-			if !taken[q.ID] && !c.jobs[q.ID].granting && key(&k.w.policy, q) < key(&k.w.policy, j) && sameDemand(&q.Spec, &j.Spec, k.w.policy.Gates) && !q.Excludes(w.ID) && !slices.Contains(q.FailedOn(), w.ID) {
-				k.w.fail(Order, "%s (priority %d) is given to %s before %s (priority %d), which has waited longer for its priority", j.ID, j.Priority(), w.ID, q.ID, q.Priority())
+			if !taken[q.ID] && !c.jobs[q.ID].granting && key(&k.w.policy, q) < key(&k.w.policy, j) &&
+				sameDemand(&q.Spec, &j.Spec, k.w.policy.Gates) && !q.Excludes(w.ID) && !slices.Contains(q.FailedOn(), w.ID) {
+				k.w.fail(Order, "%s (priority %d) is given to %s before %s (priority %d), which has waited longer for its priority",
+					j.ID, j.Priority(), w.ID, q.ID, q.Priority())
 			}
 		}
 	}

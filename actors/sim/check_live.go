@@ -183,5 +183,6 @@ func (k *checker) unrest() {
 	if k.compete() {
 		broken = SeveralAdvance
 	}
-	k.w.fail(broken, "%s after the healing there is no rest: %d calls of the client are open; %s", k.w.now-k.w.healedAt, k.w.client.open, strings.Join(stuck, ", "))
+	k.w.fail(broken, "%s after the healing there is no rest: %d calls of the client are open; %s",
+		k.w.now-k.w.healedAt, k.w.client.open, strings.Join(stuck, ", "))
 }

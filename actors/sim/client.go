@@ -157,7 +157,8 @@ func (cl *client) hold(id entropy.JobID) {
 // it back later.
 func (cl *client) operate() {
 	w := cl.w
-	do := operateRequest{op: w.name("op"), worker: w.someWorker().id, event: []string{"", entropy.WorkerDrained, entropy.WorkerWasQuarantined}[w.rng.IntN(3)], pause: true}
+	do := operateRequest{op: w.name("op"), worker: w.someWorker().id,
+		event: []string{"", entropy.WorkerDrained, entropy.WorkerWasQuarantined}[w.rng.IntN(3)], pause: true}
 	undo := do
 	undo.pause, undo.op = false, w.name("op")
 	if undo.event != "" {

@@ -7,14 +7,15 @@ import (
 
 // Config says which history to run.
 type Config struct {
-	Seed    uint64                      // decides everything
-	Mutant  Mutant                      // a protection to take away; "" takes none
-	Planner func(now time.Time) Planner // makes who chooses, once per life of the control plane; nil means the fabric's own, and in every fourth history [NewReference]
-	Without []int                       // numbers of planned faults to leave out, as [Shrink] does
-	Calm    bool                        // the network loses, repeats and delays nothing
-	Ahead   bool                        // jobs are short and many, and workers claim ahead if the planner is the fabric's own
-	Trace   bool                        // write down what happens; Report.Tail is empty without it
-	Tail    int                         // how many of the last events to keep for the report; 0 means 50
+	Seed   uint64 // decides everything
+	Mutant Mutant // a protection to take away; "" takes none
+	// makes who chooses, once per life of the control plane; nil means the fabric's own, and in every fourth history [NewReference]
+	Planner func(now time.Time) Planner
+	Without []int // numbers of planned faults to leave out, as [Shrink] does
+	Calm    bool  // the network loses, repeats and delays nothing
+	Ahead   bool  // jobs are short and many, and workers claim ahead if the planner is the fabric's own
+	Trace   bool  // write down what happens; Report.Tail is empty without it
+	Tail    int   // how many of the last events to keep for the report; 0 means 50
 
 	swarm bool // the seed chooses the planner
 }

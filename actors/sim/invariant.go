@@ -49,5 +49,6 @@ const (
 // Invariants lists them all.
 var Invariants = []string{Durability, Contiguity, Determinism, SubmitIdempotency, LeaseExclusivity, Fencing, OneTerminal,
 	ClaimIdempotency, HeartbeatOrder, SpoolKept, Budgets, Capacity, StartAfterDurable, Authority, Clocks,
-	MembersTogether, MembersAlone, LateMember, Advance, Spools, Baseline, Answered, SeveralAdvance, Crash, Operations, NoRetryAbsolute, Order, DependenciesKept, ContractKept, HeldStays, ListeningTime,
+	MembersTogether, MembersAlone, LateMember, Advance, Spools, Baseline, Answered, SeveralAdvance,
+	Crash, Operations, NoRetryAbsolute, Order, DependenciesKept, ContractKept, HeldStays, ListeningTime,
 	IncarnationRises, SpoolFirst, DrainKept, KeyExclusive, ClockSettles}

@@ -47,7 +47,8 @@ func (w *world) drawNodes(s *entropy.JobSpec) {
 	if s.Tenant == "t0" { // its limit of GPUs could keep such a job waiting for ever
 		s.Tenant = "t1"
 	}
-	n := &entropy.Nodes{Most: 4, Wait: entropy.Duration(w.between(0, 2*time.Second)), Share: w.shape.operated == 0 && w.chance(.25)} // who is on probation runs one at a time
+	// who is on probation runs one at a time
+	n := &entropy.Nodes{Most: 4, Wait: entropy.Duration(w.between(0, 2*time.Second)), Share: w.shape.operated == 0 && w.chance(.25)}
 	s.Nodes = n
 	places := 0
 	for _, wk := range w.workers {

@@ -345,8 +345,10 @@ func (s *session) start(as []entropy.Assignment, h halt) {
 			if items == nil {
 				items, ids = make([]supervisor.StartItem, 0, len(as)-i), make([]entropy.AssignmentID, 0, len(as)-i)
 			}
-			items = append(items, supervisor.StartItem{Assignment: *a, Trust: s.n.slots.trust(a.AssignmentID), MaxLog: s.n.conf.MaxLog, Note: strings.Trim(s.n.beginCheckpoints(a)+"; "+s.n.hiddenGPUs(a), "; "),
-				GPUs: s.n.grant(a), Limits: s.n.conf.Limits.of(a), Secrets: s.n.revealed(a.AssignmentID), Key: s.n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0})
+			items = append(items, supervisor.StartItem{Assignment: *a, Trust: s.n.slots.trust(a.AssignmentID),
+				MaxLog: s.n.conf.MaxLog, Note: strings.Trim(s.n.beginCheckpoints(a)+"; "+s.n.hiddenGPUs(a), "; "),
+				GPUs: s.n.grant(a), Limits: s.n.conf.Limits.of(a), Secrets: s.n.revealed(a.AssignmentID),
+				Key: s.n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0})
 			s.n.confine(&items[len(items)-1])
 			items[len(items)-1].As = s.n.accountOf(a)
 			ids = append(ids, a.AssignmentID)

@@ -44,7 +44,8 @@ const accountTTL = time.Minute
 // errNotRoot is why a worker cannot do what its owner wants.
 func errNotRoot(who string) error {
 	if runtime.GOOS != "linux" {
-		return entropy.Errorf(entropy.CodeInvalid, "this operating system cannot run jobs under another account (%s)", who).WithHint("omit --run-as, and run the worker under a dedicated account")
+		return entropy.Errorf(entropy.CodeInvalid, "this operating system cannot run jobs under another account (%s)", who).
+			WithHint("omit --run-as, and run the worker under a dedicated account")
 	}
 	return entropy.Errorf(entropy.CodeInvalid, "the worker must run as root to run jobs under another account (%s)", who).
 		WithHint("start it as root, or without --run-as")
@@ -61,7 +62,8 @@ func newAccounts(value string) (*accounts, error) {
 		}
 		id, err := runas.LookupGroup(name)
 		if err != nil || id == 0 {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "jobs cannot use the group %q", name).WithHint("specify an existing group other than root's, such as --run-as job:video")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "jobs cannot use the group %q", name).
+				WithHint("specify an existing group other than root's, such as --run-as job:video")
 		}
 		a.groups = append(a.groups, id)
 	}
@@ -81,7 +83,8 @@ func newAccounts(value string) (*accounts, error) {
 	var err error
 	switch a.named, err = runas.Lookup(who); {
 	case err != nil:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot run jobs under the account %q: %v", who, err).WithHint("use worker, job, submitter or an account name")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot run jobs under the account %q: %v", who, err).
+			WithHint("use worker, job, submitter or an account name")
 	case a.named.UID == os.Geteuid():
 		a.who = RunAsWorker
 	case a.named.UID == 0:

@@ -122,7 +122,8 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 		e.mu.Lock()
 		e.results = map[entropy.AssignmentID]jobDelivery{}
 		e.mu.Unlock()
-		n.log.Warn("evacuating the worker", slog.String("reason", cmp.Or(d.local, "requested by an operator")), slog.Duration("within", time.Until(d.deadline).Round(time.Second)))
+		n.log.Warn("evacuating the worker", slog.String("reason", cmp.Or(d.local, "requested by an operator")),
+			slog.Duration("within", time.Until(d.deadline).Round(time.Second)))
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

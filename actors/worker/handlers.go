@@ -194,7 +194,8 @@ func (r *handlerRun) main() {
 	began := time.Now()
 	x := spool.Exit{Completion: entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, StartedAt: began.UTC()}}
 	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
-		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(), maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
+		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(),
+		maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
 	if r.item.Broken != "" {
 		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut(r.item.Broken)
 		if r.item.Stopped != "" {

@@ -106,7 +106,8 @@ func New(conf Config) (*Node, error) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "worker configuration: %v", err)
 	}
 	slots := newSlots(conf.Slots)
-	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: slots, out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
+	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: slots,
+		out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
 		gpus: &gpus{finder: conf.devices, log: conf.Logger, held: slots.gpusInUse}, stagers: make(chan struct{}, maxStagers),
 		triggers: newTriggers(), supplies: supplies, evac: evacuator{news: make(chan struct{}, 1)}}, nil
 }

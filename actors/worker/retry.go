@@ -47,7 +47,8 @@ func (s *session) retryUpload(t *retrier, r *result, what string, err error, pas
 	}
 	s.failed(err)
 	if t.last.IsZero() {
-		s.n.log.Warn("cannot upload yet; the result waits in the spool", slog.String("part", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
+		s.n.log.Warn("cannot upload yet; the result waits in the spool",
+			slog.String("part", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
 	}
 	return t.again(time.Now(), !passing && s.n.connected(t.last)) && t.wait.Wait(s.ctx)
 }

@@ -411,7 +411,8 @@ func (s *session) directives() {
 	wait := newBackoff()
 	for s.awaitPoll(s.polls.directives) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
-		d, err := s.n.conf.Service.Directives(ctx, entropy.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.wanted.version(), Wait: entropy.Duration(longPoll)})
+		d, err := s.n.conf.Service.Directives(ctx,
+			entropy.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.wanted.version(), Wait: entropy.Duration(longPoll)})
 		cancel()
 		if s.ctx.Err() != nil {
 			return

@@ -50,7 +50,8 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 		files.addMatches(pattern)
 	}
 	if len(files.paths) > maxSetupPaths {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
+		return nil, entropy.Errorf(entropy.CodeInvalid,
+			"the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
 	}
 	as := n.accounts.of(a)
 	key := fmt.Appendf(nil, "%q %d %t\n", r.Script, as.UID, as.Own)

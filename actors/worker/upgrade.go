@@ -22,7 +22,8 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	if !s.n.toldOutdated.Load() {
 		return !s.gainSignals(ctx)
 	}
-	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
+	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: " +
+		"their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
 	for !r.replaceOutdated(ctx) {
 		if retry.Sleep(ctx, time.Second) != nil { // nothing signals the end of its last job
 			return false

@@ -39,7 +39,8 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	}
 	live := a.Live()
 	if a.CancelRequested && live != nil {
-		add(jobs.HurdleCancel, "", "%s was asked to cancel it; it becomes canceled when the executor confirms or the attempt times out", cmp.Or(live.Executor, "its executor"))
+		add(jobs.HurdleCancel, "", "%s was asked to cancel it; it becomes canceled when the executor confirms or the attempt times out",
+			cmp.Or(live.Executor, "its executor"))
 	}
 	if t := a.LateSuccess(); t != nil && a.State != ActionSucceeded {
 		add(HurdleLateSuccess, "", "%s, so the work was done although the action is %s", t.lateText(), a.State)
@@ -55,7 +56,8 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 		add(jobs.HurdleNotBefore, "", "it is scheduled for %s, in %s", plain.Stamp(*a.RetryAt), a.RetryAt.Sub(now).Round(time.Second))
 	case live == nil && a.RetryAt != nil && a.RetryAt.After(now):
 		last := &a.Attempts[len(a.Attempts)-1]
-		add(jobs.HurdleBackoff, "", "attempt %d %s%s; the next may begin in %s", last.Number, last.Outcome, plain.Detail(last.Error), a.RetryAt.Sub(now).Round(100*time.Millisecond))
+		add(jobs.HurdleBackoff, "", "attempt %d %s%s; the next may begin in %s",
+			last.Number, last.Outcome, plain.Detail(last.Error), a.RetryAt.Sub(now).Round(100*time.Millisecond))
 	}
 	switch {
 	case len(x.Causes) > 0:
@@ -65,9 +67,11 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	case live == nil:
 		x.Summary = "nothing blocks it: its order is about to be sent"
 	case live.Executor == "":
-		x.Summary = fmt.Sprintf("its order was sent %s ago and no executor has accepted it; it fails at %s if none does", plain.Ago(live.IssuedAt, now), plain.Stamp(a.Deadline))
+		x.Summary = fmt.Sprintf("its order was sent %s ago and no executor has accepted it; it fails at %s if none does",
+			plain.Ago(live.IssuedAt, now), plain.Stamp(a.Deadline))
 	default:
-		x.Summary = fmt.Sprintf("%s has been running it for %s, attempt %d%s", live.Executor, plain.Ago(cmp.Or(plain.Value(live.StartedAt), plain.Value(live.AcceptedAt)), now), live.Number, a.word())
+		x.Summary = fmt.Sprintf("%s has been running it for %s, attempt %d%s",
+			live.Executor, plain.Ago(cmp.Or(plain.Value(live.StartedAt), plain.Value(live.AcceptedAt)), now), live.Number, a.word())
 	}
 	return x
 }

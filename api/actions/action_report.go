@@ -41,7 +41,8 @@ func ReadActionReport(executor string, e *core.Event) (typ string, r ActionRepor
 	case len(r.Kind) > maxErrorKind:
 		return typ, r, core.Errorf(core.CodeInvalid, "kind has %d bytes, at most %d are allowed", len(r.Kind), maxErrorKind)
 	case r.DurationMS < 0 || r.RetryAfter < 0 || r.RetryAfter > MaxTTL.Milliseconds():
-		return typ, r, core.Errorf(core.CodeInvalid, "duration_ms and retry_after_ms must not be negative, and retry_after_ms must be at most %d", MaxTTL.Milliseconds())
+		return typ, r, core.Errorf(core.CodeInvalid,
+			"duration_ms and retry_after_ms must not be negative, and retry_after_ms must be at most %d", MaxTTL.Milliseconds())
 	}
 	r.Error, r.Message, r.Output = plain.Cut(r.Error), plain.Cut(r.Message), tail(r.Output, MaxActionOutput)
 	if r.Percent != nil {
@@ -63,7 +64,8 @@ func ParseActionState(s string) (ActionState, error) {
 			return known, nil
 		}
 	}
-	return "", core.Errorf(core.CodeInvalid, "unknown action state %q", plain.Cut(s)).WithHint("the states are requested, awaiting_approval, accepted, started, retrying, succeeded, failed and canceled")
+	return "", core.Errorf(core.CodeInvalid, "unknown action state %q", plain.Cut(s)).
+		WithHint("the states are requested, awaiting_approval, accepted, started, retrying, succeeded, failed and canceled")
 }
 
 // Report judges what an executor says of an attempt (H-6): typ is the type of its
@@ -158,7 +160,8 @@ func (a *Action) judge(typ, id string, t *ActionAttempt, r *ActionReport, now ti
 		at.Outcome, at.Message = AttemptCanceled, cmp.Or(r.Message, r.Error)
 		return a.one(ActionCanceledType, at, now)
 	case ActionFailedType:
-		return a.end(attemptEnd{attempt: t, outcome: AttemptFailed, kind: r.Kind, err: cmp.Or(r.Error, r.Message), report: id, durationMS: r.DurationMS, result: r.Result,
+		return a.end(attemptEnd{attempt: t, outcome: AttemptFailed, kind: r.Kind,
+			err: cmp.Or(r.Error, r.Message), report: id, durationMS: r.DurationMS, result: r.Result,
 			final: r.Final, after: time.Duration(r.RetryAfter) * time.Millisecond}, now)
 	}
 	return nil, nil // accepted again, or progress

@@ -85,7 +85,8 @@ func (r *ActionRequest) decode(now time.Time) (*Asked, error) {
 		q.StoredAt = at
 	}
 	if err := json.Unmarshal(r.Envelope, &q.Event); err != nil {
-		return nil, core.Errorf(core.CodeInvalid, "the request is not a valid event envelope: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example")
+		return nil, core.Errorf(core.CodeInvalid, "the request is not a valid event envelope: %s", plain.JSONProblem(err)).
+			WithHint("docs/actions/overview.md has an example")
 	}
 	if len(q.Event.Attrs) == 0 {
 		return nil, core.Errorf(core.CodeInvalid, "the request has no attrs").WithHint(`put the command in attrs, for example {"command": "restart_job"}`)
@@ -120,7 +121,8 @@ func (q *Asked) check() error {
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	q.Spec.validate("attrs", bad)
 	e := &q.Event
-	for name, s := range map[string]string{"entity_id": e.EntityID, "idempotency_key": e.IdempotencyKey, "correlation_id": e.CorrelationID, "causation_id": e.CausationID} {
+	for name, s := range map[string]string{"entity_id": e.EntityID, "idempotency_key": e.IdempotencyKey,
+		"correlation_id": e.CorrelationID, "causation_id": e.CausationID} {
 		if len(s) > maxActionKey {
 			bad("%s has %d bytes, at most %d are allowed", name, len(s), maxActionKey)
 		}
@@ -158,8 +160,10 @@ func (s *ActionSpec) validate(at string, bad plain.Report) {
 			bad("%s.%s is %d; it must be between 0 and %d", at, name, sec, int64(MaxTTL/time.Second))
 		}
 	}
-	if r := &s.Retry; r.Max < 0 || r.Max > MaxActionTries || r.Initial < 0 || r.Cap < 0 || r.Initial.D() > MaxTTL || r.Cap.D() > MaxTTL || len(r.NonRetryable) > maxNonRetryable {
-		bad("%s.retry: max must be from 0 to %d, initial and cap from 0 to %s, and non_retryable may list at most %d kinds", at, MaxActionTries, MaxTTL, maxNonRetryable)
+	if r := &s.Retry; r.Max < 0 || r.Max > MaxActionTries || r.Initial < 0 || r.Cap < 0 ||
+		r.Initial.D() > MaxTTL || r.Cap.D() > MaxTTL || len(r.NonRetryable) > maxNonRetryable {
+		bad("%s.retry: max must be from 0 to %d, initial and cap from 0 to %s, and non_retryable may list at most %d kinds",
+			at, MaxActionTries, MaxTTL, maxNonRetryable)
 	}
 	if s.OnFailure == nil {
 		return

@@ -56,7 +56,8 @@ func (a *Announcement) Envelope(executor string, now time.Time) (*core.Event, er
 	if len(attrs) > MaxActionSize {
 		return nil, core.Errorf(core.CodeTooLarge, "the descriptions of the commands have %d bytes, at most %d are allowed", len(attrs), MaxActionSize)
 	}
-	return &core.Event{ID: core.NewID(), TS: plain.Stored(now), Type: ExecutorAnnouncedType, EntityID: core.Entity(KindExecutor, executor), Schema: AnnouncementSchema,
+	return &core.Event{ID: core.NewID(), TS: plain.Stored(now), Type: ExecutorAnnouncedType,
+		EntityID: core.Entity(KindExecutor, executor), Schema: AnnouncementSchema,
 		Source: core.Source{System: "executor", NS: map[string]string{"executor": executor}}, Attrs: attrs}, nil
 }
 
@@ -67,7 +68,8 @@ func ReadAnnouncement(executor string, e *core.Event) (*Announcement, error) {
 		return nil, core.Errorf(core.CodeInvalid, "attrs: %s", plain.JSONProblem(err))
 	}
 	if len(a.Commands) > MaxAnnounced || len(e.Attrs) > MaxActionSize {
-		return nil, core.Errorf(core.CodeInvalid, "the announcement has %d commands in %d bytes; the limit is %d commands in %d bytes", len(a.Commands), len(e.Attrs), MaxAnnounced, MaxActionSize)
+		return nil, core.Errorf(core.CodeInvalid, "the announcement has %d commands in %d bytes; the limit is %d commands in %d bytes",
+			len(a.Commands), len(e.Attrs), MaxAnnounced, MaxActionSize)
 	}
 	a.Executor, a.Version = executor, 0
 	for i := range a.Commands {
@@ -94,7 +96,8 @@ func (a *Announcement) Change(old *Announcement, now time.Time) (*core.Change, e
 	if was, err := json.Marshal(&Announcement{Executor: before.Executor, Commands: before.Commands}); err == nil && string(was) == string(attrs) {
 		return nil, nil
 	}
-	e := core.Event{ID: core.NewID(), TS: plain.Stored(now), Type: ExecutorAnnouncedType, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: AnnouncementSchema}
+	e := core.Event{ID: core.NewID(), TS: plain.Stored(now), Type: ExecutorAnnouncedType,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: AnnouncementSchema}
 	next := *before
 	if err := next.Apply(e); err != nil {
 		return nil, err

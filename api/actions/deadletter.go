@@ -135,7 +135,8 @@ func (d *DeadLetter) one(typ string, at deadLetterAttrs, now time.Time) ([]core.
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", typ, err)
 	}
-	return []core.Event{{ID: core.NewID(), TS: plain.Stored(now), Type: typ, CorrelationID: d.CorrelationID, CausationID: string(d.Action), IdempotencyKey: at.Operation,
+	return []core.Event{{ID: core.NewID(), TS: plain.Stored(now), Type: typ,
+		CorrelationID: d.CorrelationID, CausationID: string(d.Action), IdempotencyKey: at.Operation,
 		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: DeadLetterSchema}}, nil
 }
 
@@ -150,7 +151,8 @@ func (d *DeadLetter) ReplayRequest(a *Action) (ActionRequest, error) {
 				WithHint("its sender can send it again; remove it with: entropy dlq drop %s", d.ID)
 		}
 		if d.Size > len(d.Raw) {
-			return ActionRequest{}, core.Errorf(core.CodeInvalid, "only the first %d of the message's %d bytes were kept", len(d.Raw), d.Size).WithHint("send the original message again")
+			return ActionRequest{}, core.Errorf(core.CodeInvalid, "only the first %d of the message's %d bytes were kept", len(d.Raw), d.Size).
+				WithHint("send the original message again")
 		}
 		return ActionRequest{Envelope: d.Raw}, nil
 	}

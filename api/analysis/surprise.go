@@ -25,8 +25,9 @@ const EntropySchema = 1
 // that deviates, "<kind>:*" where it is a whole kind; its correlation is the case, or
 // "win:<entity>/<step>:<from>" where there is none.
 type DeviationAttrs struct {
-	Step            string            `json:"step"`
-	Channel         string            `json:"channel"`             // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late, missing, failing, slow or stuck
+	Step string `json:"step"`
+	// location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late, missing, failing, slow or stuck
+	Channel         string            `json:"channel"`
 	Direction       string            `json:"direction,omitempty"` // slower, faster, chaotic, stuck, worse, better, …
 	At              time.Time         `json:"at"`                  // when it was known, by the time of the source
 	Window          TimeWindow        `json:"window"`              // in which it shows; of late and missing: since when it has been waited
@@ -160,7 +161,8 @@ func (d *Deviation) cameAfterAll() bool {
 func (f *DeviationFilter) Selects(d *Deviation) bool {
 	kind := strings.HasSuffix(f.Entity, ":") && strings.HasPrefix(d.EntityID, f.Entity)
 	return (f.Entity == "" || kind || f.Entity == d.EntityID) && (f.Step == "" || f.Step == d.Step) && (f.Channel == "" || f.Channel == d.Channel) &&
-		!d.At.Before(f.Since) && (d.Open || !f.Open) && (!f.Bounded || !d.Muted && (d.Bounded && !d.cameAfterAll() || f.Sensitive && d.Sensitive && d.Ended == "" || f.Open && d.Open))
+		!d.At.Before(f.Since) && (d.Open || !f.Open) &&
+		(!f.Bounded || !d.Muted && (d.Bounded && !d.cameAfterAll() || f.Sensitive && d.Sensitive && d.Ended == "" || f.Open && d.Open))
 }
 
 // DeviationList is a list of deviations.

@@ -51,7 +51,8 @@ func (m *EntropyMute) Validate() error {
 	case len(m.Entity)+len(m.Step)+len(m.Reason) > 1024:
 		return core.Errorf(core.CodeInvalid, "the mute's entity, step and reason together exceed 1,024 bytes")
 	case (m.Repeat == MuteRule) != (m.Rule != ""):
-		return core.Errorf(core.CodeInvalid, "a recurrence rule and the repeat interval %q require each other", MuteRule).WithHint("repeat weekly or yearly, or load the rule from a calendar")
+		return core.Errorf(core.CodeInvalid, "a recurrence rule and the repeat interval %q require each other", MuteRule).
+			WithHint("repeat weekly or yearly, or load the rule from a calendar")
 	case len(m.Rule)+len(m.Zone)+len(m.Except)+len(m.Event) > 32<<10:
 		return core.Errorf(core.CodeInvalid, "the mute's rule and exceptions together exceed 32 KiB")
 	}

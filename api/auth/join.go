@@ -138,17 +138,20 @@ func (s *TokenSpec) validatePerson() error {
 func (s *TokenSpec) validateBus() error {
 	if !s.Role.OnBus() {
 		if s.Name != "" || len(s.Commands) > 0 || s.PublicKey != "" {
-			return core.Errorf(core.CodeInvalid, "only bus tokens can have a name, commands or a public key").WithHint("omit them, or use the role executor, producer, source or viewer")
+			return core.Errorf(core.CodeInvalid, "only bus tokens can have a name, commands or a public key").
+				WithHint("omit them, or use the role executor, producer, source or viewer")
 		}
 		return nil
 	}
 	if s.Name != "" || s.Role == core.RoleExecutor {
 		if actions.ValidateCommand(s.Name) != nil {
-			return core.Errorf(core.CodeInvalid, "the name %.40q must be 1 to %d letters, digits, '_' or '-'", s.Name, actions.MaxCommandName).WithHint("the name becomes part of a NATS subject, such as actions.result.NAME")
+			return core.Errorf(core.CodeInvalid, "the name %.40q must be 1 to %d letters, digits, '_' or '-'", s.Name, actions.MaxCommandName).
+				WithHint("the name becomes part of a NATS subject, such as actions.result.NAME")
 		}
 	}
 	if n := len(s.Commands); n > MaxCommands || n > 0 && s.Role != core.RoleExecutor && s.Role != core.RoleProducer || n == 0 && s.Role == core.RoleExecutor {
-		return core.Errorf(core.CodeInvalid, "an executor token needs 1 to %d commands, a producer token may have up to %[1]d, and other tokens cannot have any", MaxCommands).WithHint("list an executor's commands with --command, for example --command restart_job")
+		return core.Errorf(core.CodeInvalid, "an executor token needs 1 to %d commands, a producer token may have up to %[1]d, and other tokens cannot have any",
+			MaxCommands).WithHint("list an executor's commands with --command, for example --command restart_job")
 	}
 	for _, c := range s.Commands {
 		if c == actions.AnyCommand && s.Role == core.RoleProducer {
@@ -159,7 +162,8 @@ func (s *TokenSpec) validateBus() error {
 		}
 	}
 	if s.PublicKey != "" && (len(s.PublicKey) != 56 || s.PublicKey[0] != 'U') {
-		return core.Errorf(core.CodeInvalid, "the public key is not a user nkey").WithHint("a user nkey starts with U and has 56 characters; create one with: nk -gen user -pubout")
+		return core.Errorf(core.CodeInvalid, "the public key is not a user nkey").
+			WithHint("a user nkey starts with U and has 56 characters; create one with: nk -gen user -pubout")
 	}
 	return nil
 }
@@ -182,7 +186,8 @@ const (
 func (r TokenRotation) Validate() error {
 	if d := r.Overlap.D(); d != 0 && (d < MinOverlap || d > MaxOverlap) {
 		return core.Errorf(core.CodeInvalid, "the overlap %s is out of range", d).
-			WithHint("use %s to 2160h, so that clients have time to switch to the new secret; to end the old secret now, create another token and revoke this one", MinOverlap)
+			WithHint("use %s to 2160h, so that clients have time to switch to the new secret; to end the old secret now, create another token and revoke this one",
+				MinOverlap)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ func SecretText(b []byte) ([]byte, error) {
 		return nil, core.Errorf(core.CodeTooLarge, "the secret is larger than the %d bytes that an environment variable can hold", jobs.MaxSecret).
 			WithHint("store it in a file on the worker, and pass the file's path to the job with --env")
 	case bytes.IndexByte(b, 0) >= 0:
-		return nil, core.Errorf(core.CodeInvalid, "the secret contains a NUL byte, which an environment variable cannot hold").WithHint("encode it first, for example with base64")
+		return nil, core.Errorf(core.CodeInvalid, "the secret contains a NUL byte, which an environment variable cannot hold").
+			WithHint("encode it first, for example with base64")
 	}
 	return b, nil
 }
@@ -64,7 +65,8 @@ func (s *Secret) Set(file, principal string, now time.Time) (core.Change, error)
 	if err != nil {
 		return core.Change{}, fmt.Errorf("encode secret: %w", err)
 	}
-	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: SecretSet, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: SecretSchema}
+	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: SecretSet,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: SecretSchema}
 	if file == "" {
 		e.Type = SecretRemoved
 	}

@@ -78,7 +78,8 @@ func SignedTarget(u *url.URL) string {
 // workerRoutes begins the paths of the worker protocol.
 const workerRoutes = "/v1/worker/"
 
-var errSignature = core.Errorf(core.CodeUnauthorized, "the request signature is malformed").WithHint("run entropy worker from the same release as the control plane")
+var errSignature = core.Errorf(core.CodeUnauthorized, "the request signature is malformed").
+	WithHint("run entropy worker from the same release as the control plane")
 
 // The lengths of a signature's parts in base64url.
 var signatureParts = []int{22, 43, 43, 86}
@@ -125,7 +126,8 @@ func (s *Signature) Verify(c SignedCall) bool {
 // message returns the bytes that are signed. No part holds a line break, so no two
 // calls have the same.
 func (s *Signature) message(c SignedCall) []byte {
-	return []byte(strings.Join([]string{"entropy worker call 1", s.Run.String(), hex.EncodeToString(s.Nonce[:]), c.KeyHash, c.Method, c.Target, c.Epoch, hex.EncodeToString(s.Body[:])}, "\n"))
+	return []byte(strings.Join([]string{"entropy worker call 1", s.Run.String(), hex.EncodeToString(s.Nonce[:]),
+		c.KeyHash, c.Method, c.Target, c.Epoch, hex.EncodeToString(s.Body[:])}, "\n"))
 }
 
 // NamesContent reports whether a path ends in the SHA-256 of what is sent there, as

@@ -48,7 +48,8 @@ func NewToken(t Token) (core.Change, error) {
 		return core.Change{}, fmt.Errorf("encode token: %w", err)
 	}
 	return core.Change{Entity: core.Entity(core.KindToken, t.ID), State: &t,
-		Events: []core.Event{{ID: core.NewID(), TS: t.CreatedAt, Type: TokenCreated, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}}}, nil
+		Events: []core.Event{{ID: core.NewID(), TS: t.CreatedAt, Type: TokenCreated,
+			Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}}}, nil
 }
 
 // MayAsk reports whether the holder of a producer's token may ask for a command. A
@@ -167,7 +168,8 @@ func (t *Token) State(now time.Time) TokenState {
 
 // Info returns the token as lists show it at now.
 func (t *Token) Info(now time.Time) TokenInfo {
-	info := TokenInfo{ID: t.ID, Role: t.Role, State: t.State(now), Note: t.Note, Name: t.Name, Commands: t.Commands, Limited: t.Limited, Level: t.Level, Tenant: t.Tenant, Uses: t.Uses, MaxUses: t.MaxUses, Refused: t.Refused,
+	info := TokenInfo{ID: t.ID, Role: t.Role, State: t.State(now), Note: t.Note, Name: t.Name, Commands: t.Commands,
+		Limited: t.Limited, Level: t.Level, Tenant: t.Tenant, Uses: t.Uses, MaxUses: t.MaxUses, Refused: t.Refused,
 		CreatedAt: t.CreatedAt, CreatedBy: t.CreatedBy, ExpiresAt: t.ExpiresAt, Certificates: len(t.Devices)}
 	if t.Former != nil && !t.Revoked && now.Before(t.Former.Until) {
 		info.FormerUntil = &t.Former.Until
@@ -213,7 +215,8 @@ func NewEnrollment(m Enrollment) (core.Change, error) {
 		return core.Change{}, fmt.Errorf("encode enrollment: %w", err)
 	}
 	return core.Change{Entity: core.Entity(KindEnrollment, string(m.ID)), State: &m,
-		Events: []core.Event{{ID: core.NewID(), TS: m.JoinedAt, Type: EnrollmentMade, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}}}, nil
+		Events: []core.Event{{ID: core.NewID(), TS: m.JoinedAt, Type: EnrollmentMade,
+			Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}}}, nil
 }
 
 // Revoke returns the change that ends the worker's key. M is left as it is.

@@ -262,7 +262,8 @@ type ArraySummary struct {
 
 // Job returns the job that stands for the whole array.
 func (a *Array) Job(t *ArrayTally) *Job {
-	j := &Job{ID: a.ID, Number: a.Number, Version: a.Version, State: t.State(), Spec: a.Spec, SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt, Lineage: a.Lineage,
+	j := &Job{ID: a.ID, Number: a.Number, Version: a.Version, State: t.State(), Spec: a.Spec,
+		SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt, Lineage: a.Lineage,
 		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States, MaxRunning: a.MaxRunning, Held: t.Held}}
 	if t.Bad != "" {
 		j.Message = fmt.Sprintf("of %d members, %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)

@@ -102,7 +102,8 @@ func (a *Array) ChangeRest(rest *ArrayRest, now time.Time) (core.Change, error) 
 	if err != nil {
 		return core.Change{}, fmt.Errorf("encode the rest of an array: %w", err)
 	}
-	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: ArrayChanged, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: ArraySchema}
+	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: ArrayChanged,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: ArraySchema}
 	next := *a
 	return core.Change{Entity: core.Entity(KindArray, string(a.ID)), Expected: a.Version, Before: a, State: &next, Events: []core.Event{e}}, next.applyRest(&e)
 }

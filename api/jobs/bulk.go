@@ -80,7 +80,8 @@ func (r *BulkRequest) Validate() error {
 	case filtered && len(r.IDs) > 0:
 		return core.Errorf(core.CodeInvalid, "select jobs by ids or by a filter, not both")
 	case !filtered && len(r.IDs) == 0:
-		return core.Errorf(core.CodeInvalid, "the request selects every job").WithHint("filter by queue, state, label, name, tenant or array; to select all jobs, list every state")
+		return core.Errorf(core.CodeInvalid, "the request selects every job").
+			WithHint("filter by queue, state, label, name, tenant or array; to select all jobs, list every state")
 	case len(r.IDs) > core.MaxBatch || f.Limit > core.MaxBatch:
 		return core.Errorf(core.CodeTooLarge, "one call acts on at most %d jobs", core.MaxBatch)
 	case f.Limit < 0:
@@ -129,7 +130,8 @@ func (f *JobFilter) Selects(j *Job) bool {
 		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
-	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since), !f.Until.IsZero() && !j.CreatedAt.Before(f.Until), f.User != "" && !j.submittedBy(f.User):
+	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since),
+		!f.Until.IsZero() && !j.CreatedAt.Before(f.Until), f.User != "" && !j.submittedBy(f.User):
 		return false
 	}
 	return (len(f.States) == 0 || slices.Contains(f.States, j.State)) && (f.Search == "" || j.matches(strings.Fields(strings.ToLower(f.Search))))

@@ -156,7 +156,8 @@ func (w *Worker) Device(name string) (*Device, error) {
 		}
 	}
 	if len(found) != 1 {
-		return nil, core.Errorf(core.CodeNotFound, "worker %s has no GPU %s", w.ID, name).WithHint("list GPUs with entropy workers --gpus, and specify one by index or UUID")
+		return nil, core.Errorf(core.CodeNotFound, "worker %s has no GPU %s", w.ID, name).
+			WithHint("list GPUs with entropy workers --gpus, and specify one by index or UUID")
 	}
 	return found[0], nil
 }
@@ -173,9 +174,11 @@ func (w *Worker) MarkDevice(mode WorkerMode, op core.Operation, now time.Time) (
 	event := WorkerDeviceSetAside
 	switch {
 	case mode == WorkerResume && d.Lost:
-		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is unreachable: %s", d, w.ID, d.Fault).WithHint("reset the GPU or reboot the host; it is used again as soon as the driver detects it")
+		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is unreachable: %s", d, w.ID, d.Fault).
+			WithHint("reset the GPU or reboot the host; it is used again as soon as the driver detects it")
 	case mode == WorkerResume && d.Aside == "" && d.Fault == d.Trusted && d.Why() != "":
-		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is busy: %s", d, w.ID, d.Why()).WithHint("stop those programs; it gets jobs again within a minute")
+		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is busy: %s", d, w.ID, d.Why()).
+			WithHint("stop those programs; it gets jobs again within a minute")
 	case mode == WorkerResume && d.Why() == "", mode != WorkerResume && d.Aside != "":
 		return nil, nil
 	case mode == WorkerResume:

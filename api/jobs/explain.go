@@ -75,14 +75,16 @@ func (j *Job) Explain(now time.Time) Explanation {
 		j.explainLost(add, now)
 	case Retrying:
 		if !plain.Value(j.RetryAt).After(now) {
-			add(HurdleRetrySlot, "entropy policy show", "its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
+			add(HurdleRetrySlot, "entropy policy show",
+				"its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
 			break
 		}
 		if a := j.LastAttempt(); a != nil && a.End == EndSnoozed {
 			add(HurdleBackoff, "", "attempt %d snoozed %s; the next may start in %s", j.Attempt, a.Message, plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 			break
 		}
-		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
+		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s",
+			j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
 		fix := j.retryCommand()
 		if j.Reason == ReasonDependency { // a retry would fail at once; the command finds the job that failed first
@@ -131,7 +133,8 @@ func (j *Job) explainLost(add func(code, fix, format string, args ...any), now t
 		silent = fmt.Sprintf("its worker %s has been silent since %s", t.WorkerID, plain.Stamp(*t.SilentSince))
 	}
 	if j.RetryAt == nil {
-		add(HurdleLost, "entropy cancel "+string(j.ID), "%s and the job cannot be rerun (--no-retry): it waits for the worker to report until %s", silent, plain.Stamp(j.WakeAt()))
+		add(HurdleLost, "entropy cancel "+string(j.ID), "%s and the job cannot be rerun (--no-retry): it waits for the worker to report until %s",
+			silent, plain.Stamp(j.WakeAt()))
 		return
 	}
 	at := *j.RetryAt

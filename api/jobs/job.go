@@ -19,8 +19,9 @@ type JobSpec struct {
 	Image   string            `json:"image,omitempty"`   // OCI image that the command runs in, or whose own command it is; needs a container runtime at the worker
 	Payload json.RawMessage   `json:"payload,omitempty"` // argument of the handler, at most MaxPayload bytes
 	Env     map[string]string `json:"env,omitempty"`     // added to the clean environment of the process
-	Secrets map[string]string `json:"secrets,omitempty"` // variables whose values are kept elsewhere: the name of a secret of its tenant, or file:/PATH at the worker
-	Cwd     string            `json:"cwd,omitempty"`     // absolute directory at the worker; "" means a fresh scratch directory
+	// variables whose values are kept elsewhere: the name of a secret of its tenant, or file:/PATH at the worker
+	Secrets map[string]string `json:"secrets,omitempty"`
+	Cwd     string            `json:"cwd,omitempty"` // absolute directory at the worker; "" means a fresh scratch directory
 
 	Queue    string            `json:"queue,omitempty"`  // "" means "default"
 	Tenant   string            `json:"tenant,omitempty"` // "" means "default"
@@ -417,7 +418,8 @@ type jobJSON struct {
 // one, of the newest attempt that was not merely given back.
 func (j *Job) MarshalJSON() ([]byte, error) {
 	v := jobJSON{
-		ID: j.ID, Number: plain.Nullable(j.Number), Name: plain.Nullable(j.Spec.Name), State: j.State, Reason: plain.Nullable(j.Reason), Message: plain.Nullable(j.Message),
+		ID: j.ID, Number: plain.Nullable(j.Number), Name: plain.Nullable(j.Spec.Name),
+		State: j.State, Reason: plain.Nullable(j.Reason), Message: plain.Nullable(j.Message),
 		Queue: j.QueueName(), Tenant: j.TenantName(), Priority: j.Priority(), Labels: j.Spec.Labels,
 		Command: j.Spec.Command, Handler: plain.Nullable(j.Spec.Handler),
 		Attempt: j.Attempt, Failures: j.Failures, Losses: j.Losses, Held: j.Held, Blocked: j.Blocked, CancelRequested: j.CancelRequested,
@@ -442,8 +444,10 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*j = Job{
-		ID: v.ID, Number: plain.Value(v.Number), Version: v.Version, State: v.State, Reason: plain.Value(v.Reason), Message: plain.Value(v.Message), Principal: plain.Value(v.Principal),
-		Array: v.Array, Progress: v.Progress, SaveSchedule: v.SaveSchedule, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
+		ID: v.ID, Number: plain.Value(v.Number), Version: v.Version, State: v.State,
+		Reason: plain.Value(v.Reason), Message: plain.Value(v.Message), Principal: plain.Value(v.Principal),
+		Array: v.Array, Progress: v.Progress, SaveSchedule: v.SaveSchedule, Held: v.Held, Blocked: v.Blocked,
+		CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
 		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt, Expected: v.Expected,

@@ -91,9 +91,10 @@ func (s *JobSpec) validateWork(bad plain.Report) {
 
 // imageReference is the grammar of an OCI image reference: a registry's host, a
 // path, a tag, a digest. Source: github.com/distribution/reference, regexp.go.
-var imageReference = plain.LazyRegexp(`^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/)?` +
-	`[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*` +
-	`(?::\w[\w.-]{0,127})?(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9A-Fa-f]{32,})?$`)
+var imageReference = plain.LazyRegexp(
+	`^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/)?` +
+		`[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*` +
+		`(?::\w[\w.-]{0,127})?(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9A-Fa-f]{32,})?$`)
 
 func (s *JobSpec) validateImage(bad plain.Report) {
 	switch {
@@ -193,7 +194,8 @@ func validateLabels(bad plain.Report, what string, m map[string]string) {
 		bad("%s has %d entries, at most %d are allowed", what, len(m), MaxLabels)
 	}
 	for k, v := range m {
-		if k == "" || len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) || !utf8.ValidString(v) || strings.ContainsAny(k, "=\x00") || strings.IndexByte(v, 0) >= 0 {
+		if k == "" || len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) ||
+			!utf8.ValidString(v) || strings.ContainsAny(k, "=\x00") || strings.IndexByte(v, 0) >= 0 {
 			bad("%s: %q is not a valid label", what, k)
 		}
 	}
@@ -333,8 +335,9 @@ type Reassign struct{ Operation string }
 
 func (c Reassign) decide(j *Job, now time.Time) (Decision, error) {
 	if j.Awaited() == nil || j.RetryAt == nil {
-		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only a finished job, or a lost job that is waiting for its worker, can be retried", j.ID, j.State).
-			WithHint("cancel it first, or wait")
+		return Decision{},
+			core.Errorf(core.CodeConflict, "job %s is %s; only a finished job, or a lost job that is waiting for its worker, can be retried", j.ID, j.State).
+				WithHint("cancel it first, or wait")
 	}
 	return one(JobRetrying, now, JobAttrs{RetryAt: &now, Operation: c.Operation}), nil
 }

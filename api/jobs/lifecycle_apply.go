@@ -19,7 +19,8 @@ func (e *JobEvent) Envelope() (core.Event, error) {
 	if err != nil {
 		return core.Event{}, fmt.Errorf("encode %s: %w", e.Type, err)
 	}
-	return core.Event{ID: core.NewID(), TS: e.TS, Type: e.Type, IdempotencyKey: e.Attrs.Operation, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: JobSchema}, nil
+	return core.Event{ID: core.NewID(), TS: e.TS, Type: e.Type, IdempotencyKey: e.Attrs.Operation,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: JobSchema}, nil
 }
 
 // DecodeJobEvent reads a job's event from its envelope.

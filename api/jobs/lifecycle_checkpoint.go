@@ -28,7 +28,8 @@ func (c SaveCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	if last := j.lastCheckpointOf(t.AssignmentID); last != nil && c.Seq <= last.Seq {
 		if c.Seq == last.Seq && c.Manifest != last.Manifest {
-			return Decision{}, core.Errorf(core.CodeConflict, "checkpoint %d of assignment %s already exists with different content", c.Seq, c.AssignmentID).WithHint("commit it with a higher seq")
+			return Decision{}, core.Errorf(core.CodeConflict, "checkpoint %d of assignment %s already exists with different content", c.Seq, c.AssignmentID).
+				WithHint("commit it with a higher seq")
 		}
 		return Decision{Repeat: true}, nil
 	}

@@ -96,7 +96,8 @@ func (c Complete) implied(j *Job, now time.Time) (Decision, error) {
 // attrs is what every event made from this completion says.
 func (c *Complete) attrs() JobAttrs {
 	return JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Outcome: c.Outcome, Reason: c.Reason, Message: plain.Cut(c.Message),
-		ExitCode: c.ExitCode, Signal: plain.Cut(c.Signal), Usage: c.Usage, Notes: cutNotes(c.Notes), Artifacts: c.Artifacts, SpoolID: plain.Cut(c.SpoolID), CompletedSeq: c.CompletionSeq}
+		ExitCode: c.ExitCode, Signal: plain.Cut(c.Signal), Usage: c.Usage, Notes: cutNotes(c.Notes),
+		Artifacts: c.Artifacts, SpoolID: plain.Cut(c.SpoolID), CompletedSeq: c.CompletionSeq}
 }
 
 func accepted(d Decision) Decision {

@@ -73,7 +73,8 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 	if t := c.Spec.NotBefore; c.Blocked || t != nil && t.After(now) {
 		state = Scheduled
 	}
-	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number, State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked,
+	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number,
+		State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked,
 		Inherited: c.Inherited, Lineage: c.Lineage})
 	if c.Hold {
 		d.Events = append(d.Events, JobEvent{Type: JobHeld, TS: now})
@@ -112,7 +113,8 @@ func (c Assign) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeInternal, "assignment %q of job %s is not new", c.AssignmentID, j.ID)
 	}
 	d := one(JobAssigned, now, JobAttrs{Attempt: j.Attempt + 1, AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
-		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL), Resources: c.Resources, GPUs: c.GPUs, Members: c.Members, Waited: plain.Cut(c.Waited)})
+		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL),
+		Resources: c.Resources, GPUs: c.GPUs, Members: c.Members, Waited: plain.Cut(c.Waited)})
 	if c.Acked && len(c.Members) == 0 {
 		d.Events = append(d.Events, JobEvent{JobStarted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID}})
 	}

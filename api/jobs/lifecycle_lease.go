@@ -75,7 +75,8 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: "its lease expired after the cancel request"}), nil
 	}
 	if j.PreemptRequested {
-		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease expired after the preemption request"}), nil
+		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID,
+			Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease expired after the preemption request"}), nil
 	}
 	a := JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonLost, Cause: c.Cause, Message: plain.Cut(c.Message)}
 	if c.Silence > 0 && !final(c.Cause) {

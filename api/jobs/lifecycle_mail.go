@@ -28,7 +28,8 @@ func CompactMail(body json.RawMessage) (json.RawMessage, error) {
 	}
 	text := htmlEscapes.Replace(b.String())
 	if len(text) > MaxMailBody {
-		return nil, core.Errorf(core.CodeTooLarge, "the message has %d bytes, at most %d are allowed; pass large data as an input or an artifact", len(text), MaxMailBody)
+		return nil, core.Errorf(core.CodeTooLarge, "the message has %d bytes, at most %d are allowed; pass large data as an input or an artifact",
+			len(text), MaxMailBody)
 	}
 	return json.RawMessage(text), nil
 }
@@ -73,10 +74,12 @@ func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
 	case j.State.Terminal():
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already finished (%s); the message was not stored", j.ID, j.State)
 	case box.Last-box.Done >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
-		return Decision{}, core.Errorf(core.CodeConflict, "the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must mark handled messages as done",
+		return Decision{}, core.Errorf(core.CodeConflict,
+			"the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must mark handled messages as done",
 			j.ID, box.Last-box.Done, box.Bytes, MaxMailbox, MaxMailboxBytes)
 	}
-	return one(JobMessageReceived, now, JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), nil
+	return one(JobMessageReceived, now,
+		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), nil
 }
 
 // ReplyToMail stores the running attempt's reply to a message.

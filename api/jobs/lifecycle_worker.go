@@ -86,7 +86,8 @@ func (e *WorkerEvent) Envelope() (core.Event, error) {
 	if err != nil {
 		return core.Event{}, fmt.Errorf("encode %s: %w", e.Type, err)
 	}
-	return core.Event{ID: core.NewID(), TS: e.TS, Type: e.Type, IdempotencyKey: e.Attrs.Operation, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: WorkerSchema}, nil
+	return core.Event{ID: core.NewID(), TS: e.TS, Type: e.Type, IdempotencyKey: e.Attrs.Operation,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: WorkerSchema}, nil
 }
 
 // DecodeWorkerEvent reads a worker's event from its envelope.

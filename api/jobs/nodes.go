@@ -62,7 +62,8 @@ func ParseNodes(s string) (*Nodes, error) {
 		n.Least = 0
 	}
 	if err1 != nil || err2 != nil || a < 1 || n.problem() != "" {
-		return nil, core.Errorf(core.CodeInvalid, "invalid number of nodes %.40q", s).WithHint("use a number such as 4, or a range such as 2-4 if the job can run on fewer nodes; the maximum is %d", MaxMembers)
+		return nil, core.Errorf(core.CodeInvalid, "invalid number of nodes %.40q", s).
+			WithHint("use a number such as 4, or a range such as 2-4 if the job can run on fewer nodes; the maximum is %d", MaxMembers)
 	}
 	return n, nil
 }

@@ -35,7 +35,8 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 	case j.PreemptRequested:
 		return Decision{Repeat: true, Stop: ReasonPreempt}, nil
 	}
-	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, Cause: CauseRequeue, Message: requeueMessage, Operation: c.Operation, Principal: c.Principal})
+	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID,
+		Cause: CauseRequeue, Message: requeueMessage, Operation: c.Operation, Principal: c.Principal})
 	d.Stop = ReasonPreempt
 	return d, nil
 }

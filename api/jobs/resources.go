@@ -297,7 +297,8 @@ func (s *JobSpec) Demand() Demand {
 	if a := s.Array; a != nil && a.MaxRunning > 0 {
 		limited = &ArrayMember{Of: a.Of, MaxRunning: a.MaxRunning}
 	}
-	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory, AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
+	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory,
+		AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
 		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited, NewFileRules: s.needsNewFileRules()}
 }
 
@@ -307,6 +308,7 @@ func (d *Demand) Spec() JobSpec {
 	if d.NewFileRules {
 		artifacts = []string{"**"} // stands for whatever needed them
 	}
-	return JobSpec{Artifacts: artifacts, Require: d.Require, Resources: d.Resources, GPU: d.GPU, GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
+	return JobSpec{Artifacts: artifacts, Require: d.Require, Resources: d.Resources, GPU: d.GPU,
+		GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
 		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes, Array: d.Array}
 }

@@ -227,7 +227,8 @@ func (s *ScheduleSpec) validateJob(bad plain.Report) {
 		bad("job.retry_of and job.array are set by the control plane")
 	}
 	if name := missingCommand(&s.Job); name != "" && s.Array == nil {
-		bad("job.command %q is a relative path, but the job starts in a new directory without that file; send it as an input, use its full path on the worker, or set cwd", plain.Cut(name))
+		bad("job.command %q is a relative path, but the job starts in a new directory without that file; "+
+			"send it as an input, use its full path on the worker, or set cwd", plain.Cut(name))
 	}
 	if _, taken := s.Job.Labels[LabelSchedule]; taken {
 		bad("the label %s is set by the schedule", LabelSchedule)
@@ -333,7 +334,8 @@ func (s *Schedule) Request(id actions.ActionID, nominal *time.Time) (actions.Act
 		"source": core.Source{System: plain.System, NS: map[string]string{"schedule": s.Name}}}
 	var asked core.Event
 	if err := json.Unmarshal(s.Action, &asked); err != nil {
-		return actions.ActionRequest{}, core.Errorf(core.CodeInvalid, "action: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example of an envelope")
+		return actions.ActionRequest{}, core.Errorf(core.CodeInvalid, "action: %s", plain.JSONProblem(err)).
+			WithHint("docs/actions/overview.md has an example of an envelope")
 	}
 	if asked.CorrelationID == "" {
 		fields["correlation_id"] = core.Entity(KindSchedule, s.Name)

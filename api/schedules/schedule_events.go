@@ -120,7 +120,8 @@ func scheduleEvent(typ string, now time.Time, a scheduleAttrs) ([]core.Event, er
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", typ, err)
 	}
-	return []core.Event{{ID: core.NewID(), TS: plain.Stored(now), Type: typ, IdempotencyKey: a.Operation, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: ScheduleSchema}}, nil
+	return []core.Event{{ID: core.NewID(), TS: plain.Stored(now), Type: typ, IdempotencyKey: a.Operation,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: ScheduleSchema}}, nil
 }
 
 // Next returns the schedule after events, leaving s as it is; s may be nil, of a

@@ -297,7 +297,8 @@ func validateCommandPolicy(name string, c *actions.CommandPolicy, bad plain.Repo
 	default:
 		bad("command %s: executor is %q; it must be fabric or subscriber", name, plain.Cut(string(c.Executor)))
 	}
-	if !(c.Rate >= 0 && c.Rate <= maxCommandRate) || c.Burst < 0 || c.Burst > maxCommandRate || c.BreakAfter < 0 || c.BreakFor < 0 || c.BreakFor.D() > actions.MaxTTL {
+	if !(c.Rate >= 0 && c.Rate <= maxCommandRate) || c.Burst < 0 || c.Burst > maxCommandRate ||
+		c.BreakAfter < 0 || c.BreakFor < 0 || c.BreakFor.D() > actions.MaxTTL {
 		bad("command %s: rate, burst, break_after and break_for must not be negative, and rate and burst must be at most %v", name, float64(maxCommandRate))
 	}
 }

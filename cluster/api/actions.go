@@ -37,7 +37,8 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 		return err
 	}
 	if who := entropy.PrincipalFrom(r.Context()); who.Within() != "" && result.Action.Principal != who.String() {
-		return entropy.Errorf(entropy.CodeConflict, "another user has already requested an action with this ID or idempotency key").WithHint("choose a different one, or omit it")
+		return entropy.Errorf(entropy.CodeConflict, "another user has already requested an action with this ID or idempotency key").
+			WithHint("choose a different one, or omit it")
 	}
 	w.Header().Set("Location", "/v1/actions/"+url.PathEscape(string(result.Action.ID)))
 	if wait > 0 && !result.Action.State.Terminal() {

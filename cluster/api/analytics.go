@@ -18,7 +18,8 @@ func (s *Server) analytics() (entropy.AnalyticsService, error) {
 func (s *Server) getActionStats(w *response, r *http.Request) error {
 	l, err := s.analytics()
 	q := newQuery(r)
-	f := entropy.ActionStatsFilter{Command: q.text("command"), Tenant: q.text("tenant"), From: q.moment("from"), To: q.moment("to"), Limit: int(q.number("limit", 1, entropy.MaxAnalytics))}
+	f := entropy.ActionStatsFilter{Command: q.text("command"), Tenant: q.text("tenant"),
+		From: q.moment("from"), To: q.moment("to"), Limit: int(q.number("limit", 1, entropy.MaxAnalytics))}
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}

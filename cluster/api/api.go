@@ -232,7 +232,8 @@ func New(conf Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{conf: conf, mux: http.NewServeMux(), hosts: allowedHosts(conf.Hosts),
-		flight: newFlight(conf.MaxInFlight), pages: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), failed: guesses.New(60, time.Second, conf.Now), origin: http.NewCrossOriginProtection()}
+		flight: newFlight(conf.MaxInFlight), pages: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		failed: guesses.New(60, time.Second, conf.Now), origin: http.NewCrossOriginProtection()}
 	if conf.Journal != nil {
 		s.epoch = []string{strconv.FormatUint(conf.Journal.Position().Epoch, 10)}
 	}

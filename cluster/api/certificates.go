@@ -19,7 +19,8 @@ type Certificates interface {
 	Judge(cert *x509.Certificate, who entropy.Principal) identity.Judgment
 }
 
-var errNoCertificate = entropy.Errorf(entropy.CodeForbidden, "this control plane requires a client certificate, and the connection has no valid certificate for this credential").
+var errNoCertificate = entropy.Errorf(entropy.CodeForbidden,
+	"this control plane requires a client certificate, and the connection has no valid certificate for this credential").
 	WithHint("the entropy command gets one automatically; for other programs, use entropy ca issue")
 
 // uncertified are the routes on which a client gets its certificate.
@@ -51,7 +52,8 @@ func (s *Server) certify(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Certificates == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not use client certificates").WithHint("the token is enough; to require certificates, start entropy control with --mtls")
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not use client certificates").
+			WithHint("the token is enough; to require certificates, start entropy control with --mtls")
 	}
 	return w.result(s.conf.Certificates.Certify(r.Context(), body))
 }

@@ -53,7 +53,8 @@ func (s *Server) putCheckpointPart(w *response, r *http.Request) error {
 		return err
 	}
 	if r.ContentLength < 0 {
-		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the checkpoint part is missing").WithHint("send Content-Length")}
+		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the checkpoint part is missing").
+			WithHint("send Content-Length")}
 	}
 	body, err := s.upload(w, r, entropy.MaxCheckpointManifest)
 	if err != nil {

@@ -32,7 +32,8 @@ func (s *Server) listDeviations(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	f := entropy.DeviationFilter{Entity: q.text("entity"), Step: q.text("step"), Channel: q.text("channel"), Since: q.moment("since"),
-		Open: q.flag("open"), Bounded: q.flag("bounded"), Sensitive: q.flag("sensitive"), Recent: q.flag("recent"), Limit: int(q.number("limit", 1, entropy.MaxIngest))}
+		Open: q.flag("open"), Bounded: q.flag("bounded"), Sensitive: q.flag("sensitive"),
+		Recent: q.flag("recent"), Limit: int(q.number("limit", 1, entropy.MaxIngest))}
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}

@@ -38,7 +38,8 @@ func (s *Server) meetEpoch(r *http.Request, p entropy.Principal) error {
 	}
 	theirs, err := parseSeen(text)
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "invalid %s header %.40q", entropy.HeaderEpoch, text).WithHint("send an epoch or a position (EPOCH:SEQ), or omit the header")
+		return entropy.Errorf(entropy.CodeInvalid, "invalid %s header %.40q", entropy.HeaderEpoch, text).
+			WithHint("send an epoch or a position (EPOCH:SEQ), or omit the header")
 	}
 	if s.covers(theirs) {
 		return nil
@@ -57,7 +58,8 @@ func (s *Server) fence(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Fence == nil || subtle.ConstantTimeCompare([]byte(f.Proof), []byte(s.conf.Fence(f.Epoch).Proof)) != 1 {
-		return entropy.Errorf(entropy.CodeForbidden, "the takeover proof was not made by a copy of this control plane").WithHint("only a promoted standby sends this request; see entropy promote --help")
+		return entropy.Errorf(entropy.CodeForbidden, "the takeover proof was not made by a copy of this control plane").
+			WithHint("only a promoted standby sends this request; see entropy promote --help")
 	}
 	if theirs := (entropy.Position{Epoch: f.Epoch}); !s.covers(theirs) {
 		return s.yieldTo(theirs)

@@ -197,7 +197,8 @@ func (s *Server) putBlob(w *response, r *http.Request) error {
 		return err
 	}
 	if r.ContentLength < 0 {
-		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the blob is missing").WithHint("send Content-Length")}
+		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the blob is missing").
+			WithHint("send Content-Length")}
 	}
 	body, err := s.upload(w, r, s.conf.MaxFile)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
-var csvColumns = []string{"id", "number", "name", "state", "reason", "message", "queue", "tenant", "owner", "worker", "created_at", "started_at", "finished_at", "exit_code", "command"}
+var csvColumns = []string{"id", "number", "name", "state", "reason", "message", "queue",
+	"tenant", "owner", "worker", "created_at", "started_at", "finished_at", "exit_code", "command"}
 
 // exportJobs sends every job that a filter selects as CSV. An error cuts the connection, so a
 // partial file never looks complete.

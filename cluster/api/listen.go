@@ -67,6 +67,7 @@ func (s *Server) checkHost(r *http.Request) error {
 	if isLoopback(host) || s.hosts[strings.ToLower(host)] {
 		return nil
 	}
-	return &statusError{status: http.StatusMisdirectedRequest, Err: entropy.Errorf(entropy.CodeForbidden, "the host name %.80q is not allowed by this control plane", host).
-		WithHint("connect to 127.0.0.1 or localhost, or add the name to the allowed hosts")}
+	return &statusError{status: http.StatusMisdirectedRequest,
+		Err: entropy.Errorf(entropy.CodeForbidden, "the host name %.80q is not allowed by this control plane", host).
+			WithHint("connect to 127.0.0.1 or localhost, or add the name to the allowed hosts")}
 }

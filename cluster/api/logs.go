@@ -16,7 +16,8 @@ const maxLogRead = 4 << 20
 func (s *Server) jobLogs(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
-	l := entropy.LogQuery{JobID: id, Stream: q.text("stream"), Attempt: int(q.number("attempt", 0, math.MaxInt32)), Member: int(q.number("member", 0, entropy.MaxMembers)),
+	l := entropy.LogQuery{JobID: id, Stream: q.text("stream"),
+		Attempt: int(q.number("attempt", 0, math.MaxInt32)), Member: int(q.number("member", 0, entropy.MaxMembers)),
 		Offset: q.number("offset", math.MinInt64, math.MaxInt64), Limit: int(q.number("limit", 0, maxLogRead)), Wait: q.wait("wait")}
 	follow := q.flag("follow")
 	setDefault(&l.Stream, "stdout")

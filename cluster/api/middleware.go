@@ -18,9 +18,11 @@ import (
 var (
 	errStopping = entropy.Errorf(entropy.CodeUnavailable, "the control plane is stopping").WithHint("try again after it has restarted")
 	errBusy     = entropy.Errorf(entropy.CodeOverloaded, "too many concurrent requests with this credential").WithHint("wait for some to finish, then try again")
-	errCrowd    = entropy.Errorf(entropy.CodeOverloaded, "too many clients are waiting or following at once").WithHint("try again later, or send the request without waiting")
-	errRole     = entropy.Errorf(entropy.CodeForbidden, "permission denied: this credential has the wrong role for this route").
-			WithHint("users need their own token, programs an admin token, and workers their own key; a producer token can only request actions and follow its own; see `entropy token create --help`")
+	errCrowd    = entropy.Errorf(entropy.CodeOverloaded, "too many clients are waiting or following at once").
+			WithHint("try again later, or send the request without waiting")
+	errRole = entropy.Errorf(entropy.CodeForbidden, "permission denied: this credential has the wrong role for this route").
+		WithHint("users need their own token, programs an admin token, and workers their own key; " +
+			"a producer token can only request actions and follow its own; see `entropy token create --help`")
 	errTooMany = entropy.Errorf(entropy.CodeOverloaded, "too many requests without a valid credential").WithHint("wait a minute and check the credential")
 )
 

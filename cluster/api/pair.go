@@ -61,7 +61,8 @@ func (s *Server) joinPair(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Pair == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").WithHint("run it as entropy control with --allow-standby")
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").
+			WithHint("run it as entropy control with --allow-standby")
 	}
 	return w.result(s.conf.Pair.Invite(body))
 }

@@ -151,7 +151,8 @@ func (s *Server) ownTimetable(ctx context.Context, x *entropy.ScheduleSpec) erro
 		return cmp.Or(noneHidden(&x.Job), s.checkSecrets(ctx, &x.Job))
 	}
 	if len(x.Action) > 0 {
-		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").WithHint("ask an operator to create this schedule")
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").
+			WithHint("ask an operator to create this schedule")
 	}
 	subs := []entropy.Submission{{Spec: x.Job}}
 	err := s.ownWork(ctx, subs)

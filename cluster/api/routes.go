@@ -101,7 +101,8 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.fileRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(),
+		s.fileRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // overviewRoutes summarize many jobs, or the whole cluster.

@@ -40,7 +40,8 @@ func (s *Server) resetRule(w *response, r *http.Request) error {
 func (s *Server) listSuggestions(w *response, r *http.Request) error {
 	rules, err := s.rules()
 	q := newQuery(r)
-	f := entropy.SuggestionFilter{State: entropy.SuggestionState(q.text("state")), Rule: q.text("rule"), Entity: q.text("entity"), Limit: int(q.number("limit", 0, entropy.MaxBatch))}
+	f := entropy.SuggestionFilter{State: entropy.SuggestionState(q.text("state")),
+		Rule: q.text("rule"), Entity: q.text("entity"), Limit: int(q.number("limit", 0, entropy.MaxBatch))}
 	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ func (s *Server) followStandby(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Standby == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow standbys, which copy its data directory and all its keys").WithHint("start it with --allow-standby")
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow standbys, which copy its data directory and all its keys").
+			WithHint("start it with --allow-standby")
 	}
 	have, err := io.ReadAll(io.LimitReader(r.Body, maxStamps)) // before the answer begins
 	if err != nil {

@@ -82,7 +82,8 @@ func (s *Server) ack(w *response, r *http.Request) error {
 		return err
 	}
 	if len(body.Ended) > len(body.Items) {
-		return entropy.Errorf(entropy.CodeInvalid, "ended has %d entries for %d items", len(body.Ended), len(body.Items)).WithHint("name one ended assignment for each item")
+		return entropy.Errorf(entropy.CodeInvalid, "ended has %d entries for %d items", len(body.Ended), len(body.Items)).
+			WithHint("name one ended assignment for each item")
 	}
 	results, err := s.conf.Worker.Ack(r.Context(), body)
 	if err != nil {

@@ -353,7 +353,8 @@ func (b *Bus) note(err error) {
 // embeddedError says what the embedded server says of itself.
 func embeddedError(err error, dir string) *entropy.Error {
 	if errors.Is(err, errStarting) {
-		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus is starting: %v", err).WithHint("jobs keep running; actions and published events wait for the bus")
+		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus is starting: %v", err).
+			WithHint("jobs keep running; actions and published events wait for the bus")
 	}
 	if strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		return entropy.Errorf(entropy.CodeDiskFull, "the embedded bus is out of disk space: %v", err).

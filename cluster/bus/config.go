@@ -108,7 +108,8 @@ func (c Config) validate() error {
 		problems = append(problems, fmt.Errorf("the number of stream replicas is %d; it must be from 1 to 5", c.Replicas))
 	}
 	if c.MaxStore < minMaxStore || c.MaxStore > maxMaxStore {
-		problems = append(problems, fmt.Errorf("the storage limit of the streams is %d bytes; it must be from %d (16 MiB) to %d", c.MaxStore, minMaxStore, int64(maxMaxStore)))
+		problems = append(problems,
+			fmt.Errorf("the storage limit of the streams is %d bytes; it must be from %d (16 MiB) to %d", c.MaxStore, minMaxStore, int64(maxMaxStore)))
 	}
 	for _, s := range c.Sources {
 		if !tokenPattern().MatchString(s) || s == ownToken {

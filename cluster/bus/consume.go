@@ -291,7 +291,8 @@ func (c *consumer) trim(ctx context.Context) {
 
 func (c *consumer) tryTrim(ctx context.Context) error {
 	conf, state, err := c.bus.streamConfigured(ctx, c.stream)
-	if err != nil || conf.Discard != jetstream.DiscardNew || conf.Retention != jetstream.LimitsPolicy || int64(state.Bytes) < conf.MaxBytes/2 || state.Consumers != 1 {
+	if err != nil || conf.Discard != jetstream.DiscardNew || conf.Retention != jetstream.LimitsPolicy ||
+		int64(state.Bytes) < conf.MaxBytes/2 || state.Consumers != 1 {
 		return err
 	}
 	s, err := c.bus.js.Stream(ctx, c.stream)

@@ -91,7 +91,8 @@ func (b *Bus) shortageError(err error) error {
 		if b.room.Load()/2 >= minMaxStore {
 			hint = "give entropy control a smaller --nats-max-bytes, or " + hint
 		}
-		return entropy.Errorf(entropy.CodeDiskFull, "the NATS server has too little storage for the streams, which need %s on %d of its servers: %v", gib(b.room.Load()), b.replicas.Load(), err).
+		return entropy.Errorf(entropy.CodeDiskFull, "the NATS server has too little storage for the streams, which need %s on %d of its servers: %v",
+			gib(b.room.Load()), b.replicas.Load(), err).
 			WithHint("%s", hint)
 	case lacksServers:
 		return entropy.Errorf(entropy.CodeUnavailable, "the NATS cluster has too few servers for %d replicas of each stream: %v", b.replicas.Load(), err).

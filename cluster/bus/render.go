@@ -27,7 +27,8 @@ func ServerConfig(users []Credential, sources ...string) string {
 			continue
 		}
 		name := accountName(c)
-		fmt.Fprintf(&others, "  %s: { # it may do what it imports\n    users: [ { user: %q, password: $%s } ]\n    imports: [\n", name, c.Name, PasswordVariable(c.Name))
+		fmt.Fprintf(&others, "  %s: { # it may do what it imports\n    users: [ { user: %q, password: $%s } ]\n    imports: [\n",
+			name, c.Name, PasswordVariable(c.Name))
 		for _, p := range all {
 			kind := map[bool]string{true: "stream", false: "service"}[p.manner == hear]
 			fmt.Fprintf(&others, "      { %s: { account: %s, subject: %q }, to: %q }\n", kind, ControlAccount, p.there, p.here)

@@ -41,7 +41,8 @@ type embedded struct {
 const startTimeout = 60 * time.Second
 
 func startEmbedded(ctx context.Context, cfg *Config, controlKey string) (*embedded, error) {
-	e := &embedded{cfg: cfg, auth: &authenticator{users: cfg.Users, sources: cfg.Sources, controlKey: controlKey, logger: cfg.Logger, failed: guesses.New(60, time.Second, time.Now)}}
+	e := &embedded{cfg: cfg, auth: &authenticator{users: cfg.Users, sources: cfg.Sources,
+		controlKey: controlKey, logger: cfg.Logger, failed: guesses.New(60, time.Second, time.Now)}}
 	if cfg.Later != nil && holds(cfg.Dir, largeStore) {
 		return e, e.postpone(ctx)
 	}

@@ -39,7 +39,8 @@ type StreamStatus struct {
 func (b *Bus) Status(ctx context.Context) Status {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	s := Status{Embedded: b.embedded != nil, Level: int(b.level.Load()), Connected: b.nc.IsConnected(), Since: time.Unix(0, b.since.Load()).UTC(), Address: b.URL()}
+	s := Status{Embedded: b.embedded != nil, Level: int(b.level.Load()),
+		Connected: b.nc.IsConnected(), Since: time.Unix(0, b.since.Load()).UTC(), Address: b.URL()}
 	if a := b.Addr(); a != nil {
 		s.Address = a.String()
 	}

@@ -68,8 +68,10 @@ const day = 24 * time.Hour
 func streamTable(sources []string) []stream {
 	one := func(s string) []string { return []string{s} }
 	return []stream{
-		{name: StreamRequested, subjects: []string{SubjectRequested, SubjectAsked + ".*"}, share: 15, age: 7 * day, window: 10 * time.Minute, synced: true, full: jetstream.DiscardNew},
-		{name: StreamOrders, subjects: one(SubjectRequested + ".*"), share: 15, age: 31 * day, window: 10 * time.Minute, synced: true, again: true, full: jetstream.DiscardNew, work: true},
+		{name: StreamRequested, subjects: []string{SubjectRequested, SubjectAsked + ".*"},
+			share: 15, age: 7 * day, window: 10 * time.Minute, synced: true, full: jetstream.DiscardNew},
+		{name: StreamOrders, subjects: one(SubjectRequested + ".*"), share: 15, age: 31 * day,
+			window: 10 * time.Minute, synced: true, again: true, full: jetstream.DiscardNew, work: true},
 		{name: StreamReportsProgress, subjects: one(SubjectProgress + ".*"), share: 5, age: day, window: 2 * time.Minute},
 		{name: StreamReportsResult, subjects: one(SubjectResult + ".*"), share: 15, age: 7 * day, window: 10 * time.Minute, synced: true},
 		{name: StreamProgress, subjects: one(SubjectProgress), share: 4, age: 7 * day, window: factWindow, facts: true, open: true},

@@ -83,8 +83,9 @@ func Find(ctx context.Context, cfg AskConfig) (Found, error) {
 		}
 		switch h, ok := a.wait(ctx, backoff.Next(), seen); {
 		case ok && h.kind == Skewed:
-			return Found{}, entropy.Errorf(entropy.CodeConflict, "this machine's clock differs by %s from that of the control plane at %s", h.skew.Round(time.Second), h.Found.URL).
-				WithHint("set the clock (timedatectl set-ntp true), then start the worker again")
+			return Found{},
+				entropy.Errorf(entropy.CodeConflict, "this machine's clock differs by %s from that of the control plane at %s", h.skew.Round(time.Second), h.Found.URL).
+					WithHint("set the clock (timedatectl set-ntp true), then start the worker again")
 		case ok:
 			return h.Found, nil
 		}

@@ -61,7 +61,8 @@ func Survey(ctx context.Context, cfg AskConfig, longer time.Duration) ([]Found, 
 			case <-ctx.Done():
 				again.Stop()
 				return nil, entropy.Errorf(entropy.CodeUnavailable, "no control plane that accepts workers without a token found on this machine's networks").
-					WithHint("start the control plane with --trust-lan on a non-loopback address, use --join HOST if multicast does not reach it, or give this worker a join token")
+					WithHint("start the control plane with --trust-lan on a non-loopback address, " +
+						"use --join HOST if multicast does not reach it, or give this worker a join token")
 			}
 		}
 	}

@@ -116,8 +116,9 @@ func (a *Authority) heard(worker entropy.WorkerID, version uint64) uint64 {
 // Rotate implements [api.Authority]. A phase that is over already changes nothing.
 func (a *Authority) Rotate(ctx context.Context, r entropy.AuthorityRotationRequest) (entropy.AuthorityState, error) {
 	if a.conf.Silent {
-		return entropy.AuthorityState{}, entropy.Errorf(entropy.CodeConflict, "this control plane serves plain HTTP to other hosts and does not use a certificate authority").
-			WithHint("start it without --insecure")
+		return entropy.AuthorityState{},
+			entropy.Errorf(entropy.CodeConflict, "this control plane serves plain HTTP to other hosts and does not use a certificate authority").
+				WithHint("start it without --insecure")
 	}
 	before, err := a.Pin(), error(nil)
 	if r.Phase == entropy.AuthorityStart {
@@ -181,7 +182,8 @@ func (a *Authority) append(ctx context.Context, change entropy.Change) error {
 	a.hearing.Lock()
 	a.newest = a.record.Version
 	a.hearing.Unlock()
-	a.conf.Logger.Warn("the cluster's CA rotation advanced", "event", change.Events[0].Type, "in_force", a.record.Pin, "next", a.record.Next, "by", entropy.PrincipalFrom(ctx))
+	a.conf.Logger.Warn("the cluster's CA rotation advanced", "event", change.Events[0].Type,
+		"in_force", a.record.Pin, "next", a.record.Next, "by", entropy.PrincipalFrom(ctx))
 	return nil
 }
 

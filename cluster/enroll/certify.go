@@ -59,7 +59,8 @@ func (ts *Tokens) Certify(ctx context.Context, r entropy.CertificateRequest) (en
 	defer ts.mu.Unlock()
 	t, now := ts.tokens[tokenOf(entropy.PrincipalFrom(ctx))], ts.conf.Now()
 	if t == nil {
-		return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "a token is required to request a certificate").WithHint("a worker gets its certificate when it joins")
+		return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "a token is required to request a certificate").
+			WithHint("a worker gets its certificate when it joins")
 	}
 	if !slices.Contains(t.Devices, request.Key) {
 		if len(t.Devices) >= entropy.MaxTokenKeys {
@@ -123,7 +124,8 @@ func refusal(e *entropy.Enrollment, key string, now time.Time) *entropy.Error {
 		return entropy.Errorf(entropy.CodeForbidden, "the certificates of worker %s were issued for a different key", e.ID).
 			WithHint("copy %s from the old data directory, or start the worker with --token-file and a valid join token", identity.ClientKeyFile)
 	case now.After(e.CertUntil.Add(entropy.CertificateGrace)):
-		return entropy.Errorf(entropy.CodeForbidden, "the last certificate of worker %s expired at %s, too long ago to renew automatically", e.ID, e.CertUntil.UTC().Format(time.RFC3339)).
+		return entropy.Errorf(entropy.CodeForbidden, "the last certificate of worker %s expired at %s, too long ago to renew automatically",
+			e.ID, e.CertUntil.UTC().Format(time.RFC3339)).
 			WithHint("start the worker with --token-file and a valid join token; create one with: entropy token create --role join --uses 1")
 	}
 	return nil

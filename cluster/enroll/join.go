@@ -39,16 +39,19 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 		}
 		return answer, nil // again: the first answer was lost, or it asks what it has forgotten
 	case known != "":
-		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key (host %s)", who.Worker, host).
-			WithHint("%s", nameTakenHint(who.Worker)))
+		return entropy.Joined{}, ts.refuse(ctx, who,
+			entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key (host %s)", who.Worker, host).
+				WithHint("%s", nameTakenHint(who.Worker)))
 	}
 	t, now := ts.tokens[who.Token], ts.conf.Now()
 	if t == nil {
-		return entropy.Joined{}, entropy.Errorf(entropy.CodeUnauthorized, "a join token is required").WithHint("get one from an admin: entropy token create --role join")
+		return entropy.Joined{}, entropy.Errorf(entropy.CodeUnauthorized, "a join token is required").
+			WithHint("get one from an admin: entropy token create --role join")
 	}
 	if state := t.State(now); state != entropy.TokenActive {
-		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "the join token is %s: %d of %d workers have joined with it", state, t.Uses, t.MaxUses).
-			WithHint("get another from an admin: entropy token create --role join"))
+		return entropy.Joined{}, ts.refuse(ctx, who,
+			entropy.Errorf(entropy.CodeForbidden, "the join token is %s: %d of %d workers have joined with it", state, t.Uses, t.MaxUses).
+				WithHint("get another from an admin: entropy token create --role join"))
 	}
 	if len(ts.enrolled) >= maxEnrolled {
 		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled).

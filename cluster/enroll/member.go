@@ -107,7 +107,8 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing, RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
+	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing,
+		RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
 	m.dial.ProxyCAs = conf.RootCAs
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
@@ -118,16 +119,18 @@ func NewMember(conf MemberConfig) (*Member, error) {
 			m.conf.Logger.Warn("cannot save the control plane's epoch", "epoch", epoch, "error", err)
 		}
 	}
-	proving.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(conf.Dir, identity.ClientKeyFile), CertFile: filepath.Join(conf.Dir, identity.ClientCertFile),
-		Fetch: m.certify, Logger: m.conf.Logger}).Get
+	proving.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(conf.Dir, identity.ClientKeyFile),
+		CertFile: filepath.Join(conf.Dir, identity.ClientCertFile),
+		Fetch:    m.certify, Logger: m.conf.Logger}).Get
 	m.Client, err = entropy.NewClient(proving)
 	if err != nil {
 		return nil, err
 	}
 	m.known, m.secure = known, strings.HasPrefix(m.Server(), "https:")
 	if m.secure && known.ClusterID == "" && token == "" && conf.RootCAs == nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot verify the control plane at %s", m.Server()).
-			WithHint("copy the control plane's worker.token to this machine and pass it with --token-file, or start both with --trust-lan")
+		return nil,
+			entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot verify the control plane at %s", m.Server()).
+				WithHint("copy the control plane's worker.token to this machine and pass it with --token-file, or start both with --trust-lan")
 	}
 	m.ring, err = identity.LoadKeyring(filepath.Join(conf.Dir, identity.ClusterKeyFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -151,7 +151,8 @@ func (p *pairer) meet(ctx context.Context) error {
 	defer cancel()
 	chain, err := serverChain(ctx, server, p.cfg.Proxy)
 	if err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach a control plane over TLS at %s: %v", server, err).WithHint("check the address and that the control plane is running")
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach a control plane over TLS at %s: %v", server, err).
+			WithHint("check the address and that the control plane is running")
 	}
 	ca := chain[len(chain)-1]
 	p.cluster, p.pin = ca.Subject.SerialNumber, identity.PinOf(ca)
@@ -171,7 +172,8 @@ func (p *pairer) stranger(why string) error {
 func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 	host, _ := os.Hostname() // for people only
 	facts := identity.Pairing{ClusterID: p.cluster, CAPin: p.pin, Worker: p.cfg.Name, KeyHash: identity.Hash(p.cfg.Key), WorkerNonce: identity.NewNonce()}
-	offer, err := p.client.StartPairing(ctx, entropy.PairRequest{Worker: p.cfg.Name, Hostname: host, KeyHash: facts.KeyHash, Commitment: identity.Commit(facts.WorkerNonce)})
+	offer, err := p.client.StartPairing(ctx,
+		entropy.PairRequest{Worker: p.cfg.Name, Hostname: host, KeyHash: facts.KeyHash, Commitment: identity.Commit(facts.WorkerNonce)})
 	if err == nil && !identity.IsDigest(offer.Nonce) {
 		return false, p.stranger("sent an invalid pairing response")
 	}
@@ -216,5 +218,6 @@ func (p *pairer) show(code PairingCode) {
 		p.cfg.ShowCode(code)
 		return
 	}
-	p.cfg.Logger.Info("to let this worker in, run at the control plane: entropy worker pair CODE", "code", code.Code, "server", code.Server, "cluster", code.ClusterID)
+	p.cfg.Logger.Info("to let this worker in, run at the control plane: entropy worker pair CODE",
+		"code", code.Code, "server", code.Server, "cluster", code.ClusterID)
 }

@@ -137,7 +137,8 @@ func checkPairRequest(r entropy.PairRequest) error {
 		return entropy.Errorf(entropy.CodeInvalid, "invalid host name").WithHint("a host name must be printable and at most %d bytes long", api.MaxHostname)
 	}
 	if !identity.IsDigest(r.KeyHash) || !identity.IsDigest(r.Commitment) {
-		return entropy.Errorf(entropy.CodeInvalid, "key_hash or commitment is not a SHA-256 in hex").WithHint("run entropy worker --trust-lan from the same release as the control plane")
+		return entropy.Errorf(entropy.CodeInvalid, "key_hash or commitment is not a SHA-256 in hex").
+			WithHint("run entropy worker --trust-lan from the same release as the control plane")
 	}
 	return nil
 }
@@ -226,11 +227,13 @@ func (p *Pairings) find(check string) (*pairing, error) {
 		return found[0], nil
 	case 0:
 		return nil, entropy.Errorf(entropy.CodeNotFound, "no worker is waiting with a code that begins with %s", check).
-			WithHint("list the waiting workers with entropy worker pair. If a worker shows this code right now, its connection is being intercepted: do not pair it, use a join token")
+			WithHint("list the waiting workers with entropy worker pair. " +
+				"If a worker shows this code right now, its connection is being intercepted: do not pair it, use a join token")
 	}
 	for _, x := range found {
 		delete(p.open, x.id)
 	}
-	return nil, entropy.Errorf(entropy.CodeConflict, "%d workers are waiting with a code that begins with %s: the code was copied, so none is accepted", len(found), check).
-		WithHint("use a join token: entropy token create --role join")
+	return nil,
+		entropy.Errorf(entropy.CodeConflict, "%d workers are waiting with a code that begins with %s: the code was copied, so none is accepted", len(found), check).
+			WithHint("use a join token: entropy token create --role join")
 }

@@ -43,7 +43,8 @@ func (ts *Tokens) Change(ctx context.Context, id string, c entropy.TokenChange) 
 	case t == nil:
 		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	case t.Role != entropy.RolePerson || t.State(now) != entropy.TokenActive:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "token %s is %s and has role %s: only an active token of role person can change its level or tenant", id, t.State(now), t.Role).
+		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict,
+			"token %s is %s and has role %s: only an active token of role person can change its level or tenant", id, t.State(now), t.Role).
 			WithHint("list users with: entropy user ls")
 	case cmp.Or(c.Level, t.Level) == t.Level && cmp.Or(c.Tenant, t.Tenant) == t.Tenant:
 		return t.Info(now), nil

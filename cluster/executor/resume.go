@@ -31,7 +31,8 @@ func (r *run) resume(h *handler, rec *record) {
 
 // logOf names an attempt in what is logged of it.
 func (r *run) logOf(rec *record) *slog.Logger {
-	return r.log.With(slog.String("command", rec.Order.Command), slog.String("action", string(rec.Order.ActionID)), slog.String("attempt", string(rec.Order.AttemptID)))
+	return r.log.With(slog.String("command", rec.Order.Command),
+		slog.String("action", string(rec.Order.ActionID)), slog.String("attempt", string(rec.Order.AttemptID)))
 }
 
 // interrupt ends the repeatable handlers at once: the next process goes on with them.

@@ -67,8 +67,10 @@ func NewAuthenticator(conf Config) *Authenticator {
 	if err != nil {
 		panic(err) // the system's randomness does not fail
 	}
-	return &Authenticator{now: conf.Now, conf: conf, sessionKey: conf.SessionKey, run: hex.EncodeToString(secret.PublicKey().Bytes()), runSecret: secret, began: conf.Now(), heard: heard{max: maxHeard},
-		tokens: map[string]entropy.Token{}, keys: map[entropy.WorkerID]string{}, ended: map[entropy.WorkerID]string{}, bound: map[entropy.WorkerID]boundKey{}, guards: map[*guard]struct{}{}}
+	return &Authenticator{now: conf.Now, conf: conf, sessionKey: conf.SessionKey,
+		run: hex.EncodeToString(secret.PublicKey().Bytes()), runSecret: secret, began: conf.Now(), heard: heard{max: maxHeard},
+		tokens: map[string]entropy.Token{}, keys: map[entropy.WorkerID]string{},
+		ended: map[entropy.WorkerID]string{}, bound: map[entropy.WorkerID]boundKey{}, guards: map[*guard]struct{}{}}
 }
 
 // Set replaces all tokens. Requests held open by a token that is gone or revoked
@@ -281,8 +283,9 @@ func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token has been revoked", t.Role).
 			WithHint("get another from an admin: %s", Replacement(&t))
 	case old && !a.now().Before(former.Until):
-		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token was rotated, and this secret expired at %s", t.Role, former.Until.UTC().Format(time.RFC3339)).
-			WithHint("use the new secret; if it is lost, ask an admin for another: entropy token rotate %s", t.ID)
+		return t, expires,
+			entropy.Errorf(entropy.CodeUnauthorized, "this %s token was rotated, and this secret expired at %s", t.Role, former.Until.UTC().Format(time.RFC3339)).
+				WithHint("use the new secret; if it is lost, ask an admin for another: entropy token rotate %s", t.ID)
 	case !expires.IsZero() && !a.now().Before(expires):
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token expired at %s", t.Role, expires.UTC().Format(time.RFC3339)).
 			WithHint("get another from an admin: %s", Replacement(&t))

@@ -52,7 +52,8 @@ func OpenAuthority(dir, clusterID string, now time.Time) (*Authority, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, statErr := os.Stat(certPath); statErr == nil {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "%s exists but %s is missing, so this control plane cannot issue certificates", certPath, CAKeyFile).
-				WithHint("restore %s from a backup, or remove %s to create a new CA, after which every worker needs entropy worker reset-identity and a new token", CAKeyFile, CACertFile)
+				WithHint("restore %s from a backup, or remove %s to create a new CA, after which every worker needs entropy worker reset-identity and a new token",
+					CAKeyFile, CACertFile)
 		}
 		key, err = makeKey(keyPath)
 	}

@@ -73,5 +73,6 @@ func (a *Authenticator) checkOwner(j *entropy.Job) error {
 			return nil
 		}
 	}
-	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s", j.ID, name, j.TenantName())
+	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s",
+		j.ID, name, j.TenantName())
 }

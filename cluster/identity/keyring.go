@@ -115,7 +115,8 @@ func ParseKeyring(text string) (Keyring, error) {
 		k.Retired, err = decodeSecrets(parts[1])
 	}
 	if err != nil || len(parts) > 2 || k.Version == 0 || !k.whole() {
-		return Keyring{}, entropy.Errorf(entropy.CodeInvalid, "the cluster's key is damaged").WithHint("restore %s from a backup; a worker gets it again when it joins", ClusterKeyFile)
+		return Keyring{}, entropy.Errorf(entropy.CodeInvalid, "the cluster's key is damaged").
+			WithHint("restore %s from a backup; a worker gets it again when it joins", ClusterKeyFile)
 	}
 	return k, nil
 }

@@ -71,7 +71,8 @@ func SaveMembership(dir string, m Membership, k Keyring) error {
 // membership, the cluster's key, its own keys, and where the control plane was. Its
 // spool and the files of its jobs stay. It returns the names of the files that were there.
 func Forget(dir string) (removed []string, err error) {
-	for _, name := range []string{MembershipFile, ClusterKeyFile, WorkerKeyFile, ServerFile, SigningKeyFile, ClientCertFile, ClientKeyFile, EpochFile} { // the memory first: a rest of it must not bind
+	// the memory first: a rest of it must not bind
+	for _, name := range []string{MembershipFile, ClusterKeyFile, WorkerKeyFile, ServerFile, SigningKeyFile, ClientCertFile, ClientKeyFile, EpochFile} {
 		switch err := os.Remove(filepath.Join(dir, name)); {
 		case err == nil:
 			removed = append(removed, name)

@@ -73,7 +73,8 @@ func (a *Authenticator) Enter(text string) (token string, err error) {
 	}
 	c, err := Parse(strings.TrimSpace(text))
 	if err == nil && c.Role != entropy.RoleAdmin && c.Role != entropy.RolePerson {
-		return "", entropy.Errorf(entropy.CodeForbidden, "a token of role %s cannot sign in to the web console", c.Role).WithHint("use an admin token or a user's token")
+		return "", entropy.Errorf(entropy.CodeForbidden, "a token of role %s cannot sign in to the web console", c.Role).
+			WithHint("use an admin token or a user's token")
 	}
 	if err != nil || !a.ours(c) {
 		return "", entropy.Errorf(entropy.CodeUnauthorized, "this login link has already been used, has expired, or is not valid").

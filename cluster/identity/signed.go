@@ -36,7 +36,8 @@ const (
 // ErrStale refuses a call whose signature is of another run of the control plane, or
 // of another time, or was heard before. It is no guess at a credential: the answer
 // says what to sign for, and the worker repeats the call.
-var ErrStale = entropy.Errorf(entropy.CodeUnauthorized, "the request was signed for a different run of the control plane or a different time, or it was replayed").
+var ErrStale = entropy.Errorf(entropy.CodeUnauthorized,
+	"the request was signed for a different run of the control plane or a different time, or it was replayed").
 	WithHint("sign it again with the value of the %s header; entropy worker does this automatically", entropy.HeaderSignFor)
 
 // ErrRepeated is the [ErrStale] of a valid signature that was heard before, or may have been.
@@ -90,7 +91,8 @@ func (a *Authenticator) prove(r *http.Request, key Credential, known bool) error
 	switch values := r.Header[entropy.HeaderSignature]; {
 	case len(values) == 0 && bound:
 		return entropy.Errorf(entropy.CodeUnauthorized, "worker %s normally signs its requests, but this one is not signed", key.ID).
-			WithHint("run the release of entropy that last ran on the worker, or a newer one; to accept unsigned requests, start entropy control with --signed-workers off")
+			WithHint("run the release of entropy that last ran on the worker, or a newer one; " +
+				"to accept unsigned requests, start entropy control with --signed-workers off")
 	case len(values) == 0 && a.conf.Signing == SignRequired:
 		return entropy.Errorf(entropy.CodeUnauthorized, "this control plane accepts only workers that sign their requests").
 			WithHint("upgrade entropy on %s", key.ID)
@@ -105,7 +107,8 @@ func (a *Authenticator) prove(r *http.Request, key Credential, known bool) error
 		return err
 	case bound && s.Key != owner.public:
 		return entropy.Errorf(entropy.CodeUnauthorized, "the request is not signed with the key of worker %s", key.ID).
-			WithHint("copy %s from the worker's old data directory; if it is lost, run entropy worker reset-identity on the worker and join with a different --name", SigningKeyFile)
+			WithHint("copy %s from the worker's old data directory; "+
+				"if it is lost, run entropy worker reset-identity on the worker and join with a different --name", SigningKeyFile)
 	case known:
 		return nil
 	}
@@ -171,7 +174,8 @@ func (b *signedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.sum.Write(p[:n])
 	if err == io.EOF && [sha256.Size]byte(b.sum.Sum(nil)) != b.want {
-		err = entropy.Errorf(entropy.CodeUnauthorized, "the request body does not match its signature").WithHint("try again; if it still fails, check for a proxy that modifies requests")
+		err = entropy.Errorf(entropy.CodeUnauthorized, "the request body does not match its signature").
+			WithHint("try again; if it still fails, check for a proxy that modifies requests")
 	}
 	return n, err
 }

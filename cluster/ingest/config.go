@@ -158,7 +158,8 @@ func (r *Rule) problems() (p []string) {
 			bad("%s is missing", name)
 		}
 	}
-	for _, t := range append(slices.Collect(maps.Values(r.Tags)), r.Type, r.Entity, timeTemplate(r.TS), r.ID, r.Correlation, r.Causation, r.IdempotencyKey, r.System) {
+	for _, t := range append(slices.Collect(maps.Values(r.Tags)), r.Type, r.Entity,
+		timeTemplate(r.TS), r.ID, r.Correlation, r.Causation, r.IdempotencyKey, r.System) {
 		if _, err := parseTemplate(t); err != nil {
 			bad("%v", err)
 		}

@@ -55,7 +55,8 @@ func New(cfg Config) (*Normalizer, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Normalizer{maxTags: cmp.Or(cfg.MaxTagValues, DefaultMaxTagValues), key: cfg.HashKey, named: cfg.Named, seen: make(map[string]map[string]bool), style: must(cfg.Times.style())}
+	n := &Normalizer{maxTags: cmp.Or(cfg.MaxTagValues, DefaultMaxTagValues), key: cfg.HashKey,
+		named: cfg.Named, seen: make(map[string]map[string]bool), style: must(cfg.Times.style())}
 	for _, r := range cfg.Rules {
 		c := rule{Rule: r, match: make(map[string]pattern), tags: make(map[string]template), style: must(r.Times.or(cfg.Times).style())}
 		for path, p := range r.Match {

@@ -107,7 +107,8 @@ func tenantOf(ctx context.Context, tenant string) (string, error) {
 	who := entropy.PrincipalFrom(ctx)
 	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
 	if !reaches(who, tenant) {
-		return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s", tenant, who.Name, who.Tenant).
+		return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s",
+			tenant, who.Name, who.Tenant).
 			WithHint("use your own tenant: --tenant %s", who.Tenant)
 	}
 	return tenant, entropy.ValidateID("tenant", tenant)

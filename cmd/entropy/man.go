@@ -54,7 +54,8 @@ func roff(s string) string {
 
 func manPage(c *cobra.Command, name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH %s 1\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.B %s\n.SH DESCRIPTION\n.nf\n%s\n.fi\n", strings.ToUpper(roff(name)), roff(name), roff(c.Short), roff(cli.UsageLine(c)), roff(cmp.Or(c.Long, c.Short)))
+	fmt.Fprintf(&b, ".TH %s 1\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.B %s\n.SH DESCRIPTION\n.nf\n%s\n.fi\n",
+		strings.ToUpper(roff(name)), roff(name), roff(c.Short), roff(cli.UsageLine(c)), roff(cmp.Or(c.Long, c.Short)))
 	if len(c.Aliases) > 0 {
 		fmt.Fprintf(&b, ".SH ALIASES\n%s\n", roff(strings.Join(c.Aliases, ", ")))
 	}

@@ -67,7 +67,8 @@ func actions(ctx context.Context, b *bench) error {
 func act(ctx context.Context, s entropy.Service) (time.Duration, error) {
 	start := time.Now()
 	id := entropy.NewID()
-	envelope := fmt.Appendf(nil, `{"id":%q,"ts":%q,"event_type":"action.requested","entity_id":"bench:%s","attrs":{"command":"noop"}}`, id, start.UTC().Format(time.RFC3339), id)
+	envelope := fmt.Appendf(nil, `{"id":%q,"ts":%q,"event_type":"action.requested","entity_id":"bench:%s","attrs":{"command":"noop"}}`,
+		id, start.UTC().Format(time.RFC3339), id)
 	r, err := s.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope, StoredAt: start})
 	for err == nil && !r.Action.State.Terminal() {
 		r.Action, err = s.WaitAction(ctx, r.Action.ID, time.Minute)

@@ -43,5 +43,6 @@ func latency(ctx context.Context, b *bench) error {
 
 func report(name string, d []time.Duration) {
 	slices.Sort(d)
-	fmt.Printf("%-52s p50 %s  p99 %s  max %s\n", name, d[len(d)/2].Round(10*time.Microsecond), d[len(d)*99/100].Round(10*time.Microsecond), d[len(d)-1].Round(10*time.Microsecond))
+	fmt.Printf("%-52s p50 %s  p99 %s  max %s\n", name, d[len(d)/2].Round(10*time.Microsecond),
+		d[len(d)*99/100].Round(10*time.Microsecond), d[len(d)-1].Round(10*time.Microsecond))
 }

@@ -25,7 +25,8 @@ var benches = []struct {
 	name string
 	run  func(ctx context.Context, b *bench) error
 }{
-	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency}, {"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
+	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency},
+	{"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
 	{"mail", mail}, {"pool", pool},
 }
 

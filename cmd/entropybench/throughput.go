@@ -41,7 +41,8 @@ func inProcess(ctx context.Context, b *bench) error {
 		return err
 	}
 	until := func(what string) {
-		fmt.Printf("%-52s %9.1f µs per job, after %.1f s\n", "processor time until "+what, (cpuTime()-before).Seconds()*1e6/float64(b.jobs), time.Since(start).Seconds())
+		fmt.Printf("%-52s %9.1f µs per job, after %.1f s\n", "processor time until "+what,
+			(cpuTime()-before).Seconds()*1e6/float64(b.jobs), time.Since(start).Seconds())
 	}
 	until("done")
 	for behind(ctx, c) {

@@ -15,7 +15,9 @@ import (
 )
 
 func expectedCommand(args []string, stdout, stderr io.Writer) int {
-	f := newFlags("entropysim expected", "Replays a workload log, and counts how often a job's real duration lies in the 80 % range\nthat was stated when it was submitted. Jobs of one user and program count as one name.\n", stderr)
+	f := newFlags("entropysim expected",
+		"Replays a workload log, and counts how often a job's real duration lies in the 80 % range\nthat was stated when it was submitted. "+
+			"Jobs of one user and program count as one name.\n", stderr)
 	trace := f.String("trace", "", "the `FILE` of the workload, as for entropysim study")
 	if code, ok := parse(f, args, stderr, func() error {
 		if *trace == "" {
@@ -32,7 +34,8 @@ func expectedCommand(args []string, stdout, stderr io.Writer) int {
 	}
 	stated, below, above := coverage(jobs)
 	percent := func(n int) float64 { return 100 * float64(n) / float64(max(1, stated)) }
-	fmt.Fprintf(stdout, "%d jobs, %d with a range: %.1f %% within it, %.1f %% shorter, %.1f %% longer\n", len(jobs), stated, percent(stated-below-above), percent(below), percent(above))
+	fmt.Fprintf(stdout, "%d jobs, %d with a range: %.1f %% within it, %.1f %% shorter, %.1f %% longer\n",
+		len(jobs), stated, percent(stated-below-above), percent(below), percent(above))
 	return 0
 }
 
@@ -58,7 +61,8 @@ func coverage(jobs study.Workload) (stated, below, above int) {
 		done, end := j, now.Add(row.Runtime)
 		j.Lease, j.Attempts = &entropy.Lease{AssignmentID: "a"}, []entropy.Attempt{{AssignmentID: "a", StartedAt: &now}}
 		m.Job(&j, now)
-		done.State, done.FinishedAt, done.Attempts = entropy.Succeeded, &end, []entropy.Attempt{{AssignmentID: "a", StartedAt: &now, EndedAt: &end, End: entropy.EndSucceeded}}
+		done.State, done.FinishedAt, done.Attempts = entropy.Succeeded, &end,
+			[]entropy.Attempt{{AssignmentID: "a", StartedAt: &now, EndedAt: &end, End: entropy.EndSucceeded}}
 		at, _ := slices.BinarySearchFunc(ending, end, func(o *entropy.Job, t time.Time) int { return o.FinishedAt.Compare(t) })
 		ending = slices.Insert(ending, at, &done)
 	}

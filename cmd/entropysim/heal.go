@@ -86,7 +86,8 @@ func (r *healRun) failsAll() string {
 		}
 		failed, wasted = append(failed, float64(n)), append(wasted, float64(w.Attempts[healsim.Bad]))
 	}
-	return fmt.Sprintf("first batch %s × the time without it; of 200 jobs %s failed; %s attempts on it", ratio.text("%.2f"), failed.text("%.0f"), wasted.text("%.0f"))
+	return fmt.Sprintf("first batch %s × the time without it; of 200 jobs %s failed; %s attempts on it",
+		ratio.text("%.2f"), failed.text("%.0f"), wasted.text("%.0f"))
 }
 
 func (r *healRun) failsSome() string {
@@ -101,7 +102,8 @@ func (r *healRun) failsSome() string {
 		}
 		wasted = append(wasted, float64(w.Attempts[healsim.Bad]))
 	}
-	return fmt.Sprintf("named after %s of its attempts, within 30 in %d runs; %s attempts on it in %d batches", named.text("%.0f"), named.atMost(30), wasted.text("%.0f"), 10*r.Workers/3)
+	return fmt.Sprintf("named after %s of its attempts, within 30 in %d runs; %s attempts on it in %d batches",
+		named.text("%.0f"), named.atMost(30), wasted.text("%.0f"), 10*r.Workers/3)
 }
 
 func (r *healRun) slow() string {
@@ -122,7 +124,8 @@ func (r *healRun) slow() string {
 			named, later = append(named, float64(a.Attempts)), append(later, mean(after)/r.without(seed))
 		}
 	}
-	return fmt.Sprintf("named after %s of its jobs in %d runs; first batch %s, mean of 20 after that %s × the time without it", named.text("%.0f"), len(named), first.text("%.2f"), later.text("%.2f"))
+	return fmt.Sprintf("named after %s of its jobs in %d runs; first batch %s, mean of 20 after that %s × the time without it",
+		named.text("%.0f"), len(named), first.text("%.2f"), later.text("%.2f"))
 }
 
 func mean(all []time.Duration) (seconds float64) {
@@ -148,7 +151,8 @@ func (r *healRun) hangs() string {
 			after = append(after, float64(d)/float64(r.Usual))
 		}
 	}
-	return fmt.Sprintf("%d of %d restarted, %d within 5 × the usual duration, after %s ×; mean batch %.1f s", len(after), hung, after.atMost(5), after.text("%.1f"), mean(batches))
+	return fmt.Sprintf("%d of %d restarted, %d within 5 × the usual duration, after %s ×; mean batch %.1f s",
+		len(after), hung, after.atMost(5), after.text("%.1f"), mean(batches))
 }
 
 func (r *healRun) repaired() string {
@@ -173,7 +177,8 @@ func (r *healRun) repaired() string {
 	if !r.remedies {
 		return "it never left service"
 	}
-	return fmt.Sprintf("back after %s min if it failed (%d runs), %s min if it was slow (%d runs)", back[0].text("%.1f"), len(back[0]), back[1].text("%.1f"), len(back[1]))
+	return fmt.Sprintf("back after %s min if it failed (%d runs), %s min if it was slow (%d runs)",
+		back[0].text("%.1f"), len(back[0]), back[1].text("%.1f"), len(back[1]))
 }
 
 // soundFleets reports the false alarms on sound workers.

@@ -143,7 +143,8 @@ func studyCommand(args []string, stdout, stderr io.Writer) int {
 
 // value returns what a flag is set to.
 func (o *studyOptions) value(fl *flag.Flag) string {
-	for name, d := range map[string]time.Duration{"runtime": o.draw.Runtime, "aging": o.aging, "reserve-after": o.reserve, "grace": o.cfg.Grace, "mtbf": o.rates.MTBF, "mttr": o.rates.MTTR,
+	for name, d := range map[string]time.Duration{"runtime": o.draw.Runtime, "aging": o.aging,
+		"reserve-after": o.reserve, "grace": o.cfg.Grace, "mtbf": o.rates.MTBF, "mttr": o.rates.MTTR,
 		"notice": o.cfg.Notice, "checkpoint": o.cfg.Checkpoint, "checkpoint-cost": o.cfg.CheckpointCost} {
 		if fl.Name == name {
 			return strconv.FormatFloat(d.Seconds(), 'f', -1, 64)

@@ -54,16 +54,20 @@ func (s *story) check(ctx context.Context) error {
 	}
 	fmt.Fprintf(w, "\nwhat should be\twhat is\t\n")
 	row("the deviation was found in the first two windows", fmt.Sprintf("%d of %d measurements", s.windows, window), s.windows <= 2)
-	row("it says why in numbers", strings.Join(s.deviation.Why[:min(1, len(s.deviation.Why))], ""), len(s.deviation.Why) > 0 && strings.ContainsAny(s.deviation.Why[0], "0123456789"))
-	row("one rule asked for one action", fmt.Sprintf("%d action(s), by %s", len(acts.Actions), s.action.Principal), len(acts.Actions) == 1 && s.action.Principal == "producer:rules")
+	row("it says why in numbers", strings.Join(s.deviation.Why[:min(1, len(s.deviation.Why))], ""),
+		len(s.deviation.Why) > 0 && strings.ContainsAny(s.deviation.Why[0], "0123456789"))
+	row("one rule asked for one action", fmt.Sprintf("%d action(s), by %s", len(acts.Actions), s.action.Principal),
+		len(acts.Actions) == 1 && s.action.Principal == "producer:rules")
 	row("its cause is the deviation", s.action.CausationID, s.action.CausationID == s.deviation.ID && s.action.CorrelationID == s.deviation.CorrelationID)
 	row("the executor restarted the service", fmt.Sprintf("%s is %s, %s runs", serviceJob, old.State, s.result), old.State == entropy.Canceled && s.starts() == 2)
 	row("the deviation ended", fmt.Sprintf("after %d windows", s.healing), s.healing <= 8)
-	row("Φ, bits per event: up, and back down", fmt.Sprintf("%.2f → %.2f → %.2f", before, during, after), during > before+1 && after < during-1 && after < before+0.5)
+	row("Φ, bits per event: up, and back down",
+		fmt.Sprintf("%.2f → %.2f → %.2f", before, during, after), during > before+1 && after < during-1 && after < before+0.5)
 	if s.config.verdict {
 		row("the verdict on the action", s.wish.Verdict, s.wish.Verdict == "better")
 	}
-	told := []string{"entropy.deviation", "entropy.suggested", "action.requested", "action.issued", "action.accepted", "action.started", "action.succeeded", "entropy.recovered"}
+	told := []string{"entropy.deviation", "entropy.suggested", "action.requested",
+		"action.issued", "action.accepted", "action.started", "action.succeeded", "entropy.recovered"}
 	next := 0
 	for _, typ := range s.story {
 		if next < len(told) && typ == told[next] {

@@ -102,7 +102,8 @@ func (s *healingStory) phase(ctx context.Context, name string) (float64, error) 
 		return 0, fmt.Errorf("%s: %d sound jobs failed", name, b.failed)
 	}
 	phi, err := s.phi(ctx)
-	s.rows = append(s.rows, fmt.Sprintf("%-12s %-9s %-12d %-16d %.2f bits per event", name, b.took.Round(100*time.Millisecond), b.failed, attemptsOn(time.Now(), b), phi))
+	s.rows = append(s.rows, fmt.Sprintf("%-12s %-9s %-12d %-16d %.2f bits per event",
+		name, b.took.Round(100*time.Millisecond), b.failed, attemptsOn(time.Now(), b), phi))
 	return phi, err
 }
 

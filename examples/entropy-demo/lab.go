@@ -31,7 +31,8 @@ func (l *lab) start(ctx context.Context, binary, dir, rules string) error {
 		return err
 	}
 	data := filepath.Join(dir, "data")
-	l.up = exec.Command(binary, "up", "--data", data, "--listen", "127.0.0.1:0", "--no-gossip", "--no-discovery", "--slots", "1", "--name", "demo", "--run-as", "worker", "--rules", rules)
+	l.up = exec.Command(binary, "up", "--data", data, "--listen", "127.0.0.1:0", "--no-gossip",
+		"--no-discovery", "--slots", "1", "--name", "demo", "--run-as", "worker", "--rules", rules)
 	l.up.Stdout, l.up.Stderr = log, log
 	l.up.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the demonstration, which stops it in order
 	if err := l.up.Start(); err != nil {

@@ -143,7 +143,8 @@ func (s *story) learn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	say("2. %d %s: imported and learned in %.1f s.\n   Half take up to %d ms, 95 %% up to %d ms; entropy %.2f bits.", learnt, s.from, time.Since(began).Seconds(), x.NormalP50, x.NormalP95, x.Normal)
+	say("2. %d %s: imported and learned in %.1f s.\n   Half take up to %d ms, 95 %% up to %d ms; entropy %.2f bits.",
+		learnt, s.from, time.Since(began).Seconds(), x.NormalP50, x.NormalP95, x.Normal)
 	s.normal = s.feed.at()
 	for range 4 {
 		if err := s.report(ctx); err != nil {
@@ -174,7 +175,8 @@ func (s *story) slowDown(ctx context.Context) error {
 		}
 		if len(all) > 0 && !all[0].Window.To.Before(s.slowFrom) {
 			s.deviation = all[0]
-			say("   After %d window(s), entropy.deviation: %s %s, %s %s, %.0f bits.\n   Why: %s", s.windows, all[0].EntityID, all[0].Step, all[0].Channel, all[0].Direction, all[0].Bits, strings.Join(all[0].Why, "\n        "))
+			say("   After %d window(s), entropy.deviation: %s %s, %s %s, %.0f bits.\n   Why: %s",
+				s.windows, all[0].EntityID, all[0].Step, all[0].Channel, all[0].Direction, all[0].Bits, strings.Join(all[0].Why, "\n        "))
 			return nil
 		}
 	}
@@ -193,7 +195,8 @@ func (s *story) react(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	say("4. entropy.suggested: rule %s, mode %s, wants %s for %s.\n   Expected of it: %s.", s.wish.Rule, s.wish.Mode, s.wish.Command, s.wish.Target, s.wish.Benefit)
+	say("4. entropy.suggested: rule %s, mode %s, wants %s for %s.\n   Expected of it: %s.",
+		s.wish.Rule, s.wish.Mode, s.wish.Command, s.wish.Target, s.wish.Benefit)
 	err = until(ctx, time.Minute, "the action has ended", func() (bool, error) {
 		a, err := s.lab.client.Action(ctx, s.wish.ActionID)
 		s.action = a
@@ -219,7 +222,8 @@ func (s *story) react(ctx context.Context) error {
 		return err
 	}
 	s.cured = s.feed.at()
-	say("   Executor %s has it done in %s: the job is %s now.", s.action.Attempts[0].Executor, s.action.FinishedAt.Sub(s.action.CreatedAt).Round(time.Millisecond), s.result)
+	say("   Executor %s has it done in %s: the job is %s now.",
+		s.action.Attempts[0].Executor, s.action.FinishedAt.Sub(s.action.CreatedAt).Round(time.Millisecond), s.result)
 	return until(ctx, 30*time.Second, "the ledger has the action's end", func() (bool, error) { // it follows the journal with a delay
 		page, err := s.lab.client.Ledger(ctx, entropy.LedgerFilter{Types: []string{"action.succeeded"}, Limit: 1})
 		return len(page.Entries) > 0, err

@@ -85,7 +85,8 @@ func (f *feed) report(ctx context.Context, n int, factor float64) error {
 		items := make([]json.RawMessage, batch)
 		for i := range items {
 			ms := f.values[f.n%len(f.values)] * factor
-			items[i] = fmt.Appendf(nil, `{"id":"m-%d","ts":%q,"event_type":"request","entity_id":"service:edge","source":{"system":"probe"},"attrs":{"duration_ms":%.3f}}`,
+			items[i] = fmt.Appendf(nil,
+				`{"id":"m-%d","ts":%q,"event_type":"request","entity_id":"service:edge","source":{"system":"probe"},"attrs":{"duration_ms":%.3f}}`,
 				f.n, f.at().Format(time.RFC3339Nano), ms)
 			f.n++
 		}

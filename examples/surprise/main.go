@@ -80,7 +80,8 @@ func importHistory(ctx context.Context, in entropy.IngestService) (n int, err er
 		if e.Absent {
 			continue
 		}
-		item, err := json.Marshal(entropy.Event{TS: e.At, Type: "step.completed", EntityID: e.Entity, CorrelationID: e.Case, Source: entropy.Source{System: "suppliers"},
+		item, err := json.Marshal(entropy.Event{TS: e.At, Type: "step.completed",
+			EntityID: e.Entity, CorrelationID: e.Case, Source: entropy.Source{System: "suppliers"},
 			Tags: map[string]string{"step": e.Step}, Attrs: fmt.Appendf(nil, `{"latency_ms":%d}`, e.Took.Milliseconds()), Schema: 1})
 		if err != nil {
 			return n, err
@@ -131,6 +132,7 @@ func report(ctx context.Context, out io.Writer, s entropy.EntropyService) error 
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "\n%s %s is learned from %.0f observations; normally half take up to %v\n", series.EntityID, series.Step, series.N, time.Duration(series.NormalP50)*time.Millisecond)
+	fmt.Fprintf(out, "\n%s %s is learned from %.0f observations; normally half take up to %v\n",
+		series.EntityID, series.Step, series.N, time.Duration(series.NormalP50)*time.Millisecond)
 	return nil
 }

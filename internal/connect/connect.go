@@ -194,7 +194,8 @@ func (f *Finder) Login() (l Login, err error) {
 		err = json.Unmarshal([]byte(text), &l)
 	}
 	if err != nil {
-		return Login{}, entropy.Errorf(entropy.CodeInvalid, "%s cannot be used: %s", file, entropy.AsError(err).Message).WithHint("sign in again: entropy login SERVER")
+		return Login{}, entropy.Errorf(entropy.CodeInvalid, "%s cannot be used: %s", file, entropy.AsError(err).Message).
+			WithHint("sign in again: entropy login SERVER")
 	}
 	return l, nil
 }
@@ -211,7 +212,8 @@ func (f *Finder) read(file string) (string, error) {
 func ReadToken(file string) (string, error) {
 	b, err := textfile.ReadFile(file, 1<<16)
 	if err != nil {
-		return "", entropy.Errorf(entropy.CodeInvalid, "cannot read the token file: %v", entropy.AsError(err).Message).WithHint("set --token-file or ENTROPY_TOKEN_FILE to a readable file")
+		return "", entropy.Errorf(entropy.CodeInvalid, "cannot read the token file: %v", entropy.AsError(err).Message).
+			WithHint("set --token-file or ENTROPY_TOKEN_FILE to a readable file")
 	}
 	return CheckToken(file, string(b))
 }
@@ -220,7 +222,8 @@ func ReadToken(file string) (string, error) {
 func CheckToken(where, text string) (string, error) {
 	token := strings.TrimSpace(text)
 	if token == "" || strings.ContainsAny(token, "\r\n") || len(token) > 4096 {
-		return "", entropy.Errorf(entropy.CodeInvalid, "%s does not contain a token", where).WithHint("a token is a single line, like the control plane's admin.token")
+		return "", entropy.Errorf(entropy.CodeInvalid, "%s does not contain a token", where).
+			WithHint("a token is a single line, like the control plane's admin.token")
 	}
 	if _, err := identity.Parse(token); err != nil { // whoever made it, no server would take it
 		return "", entropy.Errorf(entropy.CodeInvalid, "%s: %s", where, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)

@@ -109,7 +109,8 @@ func (s *Store) OpenCheckpoint(job entropy.JobID, sum string) (io.ReadCloser, in
 	}
 	f, err := os.Open(s.partPath(job, sum))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "job %s has no checkpoint part %s", job, sum).WithHint("list its checkpoints with: entropy checkpoints ls %s", job)
+		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "job %s has no checkpoint part %s", job, sum).
+			WithHint("list its checkpoints with: entropy checkpoints ls %s", job)
 	}
 	if err != nil {
 		return nil, 0, s.fault("open checkpoint", err)
@@ -129,7 +130,8 @@ func (s *Store) CheckpointRoom(n int64) error {
 		return s.fault("check free space", err)
 	}
 	if s.conf.Reserve >= 0 && free-n < s.conf.Reserve {
-		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for a checkpoint of %d bytes: %d are free, and %d of those are reserved for the control plane", n, free, s.conf.Reserve).
+		return entropy.Errorf(entropy.CodeDiskFull,
+			"not enough disk space for a checkpoint of %d bytes: %d are free, and %d of those are reserved for the control plane", n, free, s.conf.Reserve).
 			WithHint("free disk space in %s, or save smaller checkpoints", s.conf.Dir)
 	}
 	return nil
@@ -223,7 +225,8 @@ func (s *Store) checkPart(job entropy.JobID, p entropy.CheckpointPart) error {
 		return err
 	}
 	if !entropy.ValidSHA256(p.SHA256) || p.Size < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "%.80q of %d bytes is not a valid checkpoint part", p.SHA256, p.Size).WithHint("give its SHA-256 as 64 lower-case hexadecimal digits")
+		return entropy.Errorf(entropy.CodeInvalid, "%.80q of %d bytes is not a valid checkpoint part", p.SHA256, p.Size).
+			WithHint("give its SHA-256 as 64 lower-case hexadecimal digits")
 	}
 	if p.Size > entropy.MaxCheckpointManifest {
 		return tooLarge("part of a checkpoint", p.Size, entropy.MaxCheckpointManifest)

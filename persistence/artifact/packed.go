@@ -224,7 +224,8 @@ func (p *packing) packSome(ctx context.Context, logs []restingLog) error {
 	for _, l := range logs {
 		if !l.small {
 			var summed int64
-			if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", l.assignment, l.stream).Scan(&summed); err != nil {
+			if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?",
+				l.assignment, l.stream).Scan(&summed); err != nil {
 				return err
 			}
 			if p.s.LogSize(l.assignment, l.stream) <= summed {

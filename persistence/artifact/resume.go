@@ -47,7 +47,8 @@ func (s *Store) Resume(ctx context.Context, tenant, sum string, size, offset int
 	if err != nil || offset > have {
 		return have, err
 	}
-	if have, err = s.finishPartial(f, sum, size, offset, r); entropy.ErrorCode(err) == entropy.CodeInvalid && have == size || entropy.ErrorCode(err) == entropy.CodeDiskFull {
+	if have, err = s.finishPartial(f, sum, size, offset, r); entropy.ErrorCode(err) == entropy.CodeInvalid && have == size ||
+		entropy.ErrorCode(err) == entropy.CodeDiskFull {
 		return 0, errors.Join(err, removeIfThere(name))
 	}
 	return have, err

@@ -144,7 +144,8 @@ func (w *taking) verifyJournal() error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeConflict, "the journal %v; no backup was made, and the older ones were kept", err).
-		WithHint("inspect it with: entropy verify --journal-only --data %[1]s; then restore a backup, or stop the control plane and run: entropy repair --data %[1]s", w.conf.Dir)
+		WithHint("inspect it with: entropy verify --journal-only --data %[1]s; "+
+			"then restore a backup, or stop the control plane and run: entropy repair --data %[1]s", w.conf.Dir)
 }
 
 // download writes a file of the backup to a new file.

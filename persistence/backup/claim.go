@@ -41,9 +41,11 @@ func (s *storage) admit(ctx context.Context, cluster string, conf *Config) (form
 	case err != nil:
 		return f, err
 	case f.ClusterID != cluster:
-		return f, entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
+		return f, entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).
+			WithHint("use a separate destination for each control plane")
 	case id != "" && id != AnyLocation && id != f.ID && !f.inferred:
-		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).WithHint(hint, args)
+		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).
+			WithHint(hint, args)
 	}
 	return f, nil
 }
@@ -91,10 +93,12 @@ func (c *Config) checkPaths() (warnings []string, err error) {
 	local := !strings.Contains(c.Place, "://") && c.Place != ""
 	switch {
 	case local && inside(c.Place, c.Dir):
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", c.Place).WithHint("choose a destination on another disk or machine")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", c.Place).
+			WithHint("choose a destination on another disk or machine")
 	case c.KeyFile == "":
 	case local && inside(c.KeyFile, c.Place):
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the backup key %s is inside the backup location, so anyone who can read the backups can decrypt them", c.KeyFile).WithHint("move the key elsewhere")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the backup key %s is inside the backup location, so anyone who can read the backups can decrypt them",
+			c.KeyFile).WithHint("move the key elsewhere")
 	case inside(c.KeyFile, c.Dir):
 		warnings = append(warnings, "the backup key "+c.KeyFile+" is inside the data directory and would be lost with it; keep a copy on another machine")
 	}

@@ -48,9 +48,11 @@ func CreateKey(file string) (id string, err error) {
 	err = atomicfile.Create(file, fmt.Appendf(nil, "# Entropy backup key %s\n%s\n", k.id, identity), 0o600)
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return "", entropy.Errorf(entropy.CodeConflict, "%s already exists", file).WithHint("choose another file; backups made with a key cannot be restored without it")
+		return "", entropy.Errorf(entropy.CodeConflict, "%s already exists", file).
+			WithHint("choose another file; backups made with a key cannot be restored without it")
 	case err != nil:
-		return "", entropy.Errorf(entropy.CodeInvalid, "cannot create the backup key: %v", err).WithHint("choose a file in an existing directory that this account can write to")
+		return "", entropy.Errorf(entropy.CodeInvalid, "cannot create the backup key: %v", err).
+			WithHint("choose a file in an existing directory that this account can write to")
 	}
 	return k.id, nil
 }

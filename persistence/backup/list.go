@@ -105,7 +105,8 @@ func lists(ctx context.Context, t target) ([]string, error) {
 // readList calls f with each file of a backup, and returns what it is.
 func readList(ctx context.Context, t target, name string, f func(*entry) error) (info Info, err error) {
 	damaged := func(why any) error {
-		return marked{entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another backup; list them with: entropy backup ls PLACE"), errDamaged}
+		return marked{entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).
+			WithHint("choose another backup; list them with: entropy backup ls PLACE"), errDamaged}
 	}
 	b, err := t.get(ctx, name)
 	switch {

@@ -156,12 +156,14 @@ func (s *storage) checkFormat(b []byte) (format, error) {
 	switch {
 	case err != nil:
 	case f.Format == encryptedFormat && s.key == nil:
-		err = entropy.Errorf(entropy.CodeInvalid, "the backups in %s are encrypted, but no key is set", s.place).WithHint("name their key with --backup-key-file FILE")
+		err = entropy.Errorf(entropy.CodeInvalid, "the backups in %s are encrypted, but no key is set", s.place).
+			WithHint("name their key with --backup-key-file FILE")
 	case f.Format == plainFormat && s.key != nil:
 		err = entropy.Errorf(entropy.CodeInvalid, "the backups in %s are not encrypted, but a key is set", s.place).
 			WithHint("omit --backup-key-file to use this location; encrypted backups need a new, empty location")
 	case s.key != nil && f.KeyID != s.key.id:
-		err = entropy.Errorf(entropy.CodeInvalid, "%s is the wrong key for the backups in %s: it has ID %s, but they need key %.16s", s.key.file, s.place, s.key.id, f.KeyID).
+		err = entropy.Errorf(entropy.CodeInvalid, "%s is the wrong key for the backups in %s: it has ID %s, but they need key %.16s",
+			s.key.file, s.place, s.key.id, f.KeyID).
 			WithHint("name the key that they were made with in --backup-key-file; a new key needs a new, empty location")
 	}
 	return f, err
@@ -169,10 +171,12 @@ func (s *storage) checkFormat(b []byte) (format, error) {
 
 func readFormat(b []byte) (f format, err error) {
 	if err = json.Unmarshal(b, &f); err != nil || f.Format < plainFormat {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups, or its file named format is damaged").WithHint("use the location that the backup was written to")
+		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups, or its file named format is damaged").
+			WithHint("use the location that the backup was written to")
 	}
 	if f.Format > encryptedFormat {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only up to %d", f.Format, encryptedFormat).WithHint("use the release that made them, or a newer one")
+		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only up to %d", f.Format, encryptedFormat).
+			WithHint("use the release that made them, or a newer one")
 	}
 	return f, nil
 }
@@ -189,7 +193,8 @@ func within[T any](ctx context.Context, l limited, call func(context.Context) (T
 	if ctx.Err() != nil {
 		return none, context.Cause(ctx)
 	}
-	late := entropy.Errorf(entropy.CodeUnavailable, "the backup location %s did not answer within %s", l.place, l.timeout).WithHint("check its server or disk, and the network")
+	late := entropy.Errorf(entropy.CodeUnavailable, "the backup location %s did not answer within %s", l.place, l.timeout).
+		WithHint("check its server or disk, and the network")
 	ctx, cancel := context.WithTimeoutCause(ctx, l.timeout, late)
 	defer cancel()
 	var value T

@@ -87,7 +87,8 @@ func readRecord(in *bufio.Reader) (r record, err error) {
 	if err != nil {
 		return r, err
 	}
-	if err = json.Unmarshal(line, &r); err == nil && (r.File != "" && !filepath.IsLocal(filepath.FromSlash(r.File)) || r.Len < 0 || r.Len > filePiece || r.Off < 0) {
+	if err = json.Unmarshal(line, &r); err == nil &&
+		(r.File != "" && !filepath.IsLocal(filepath.FromSlash(r.File)) || r.Len < 0 || r.Len > filePiece || r.Off < 0) {
 		err = errors.New("a file path or byte range is out of bounds")
 	}
 	if err != nil {

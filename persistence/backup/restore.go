@@ -101,10 +101,12 @@ func (r *Restored) incomplete(conf *RestoreConfig) error {
 		r.Name, len(r.Damaged), r.Files+len(r.Damaged), r.Damaged[0].Path)
 	for _, d := range r.Damaged {
 		if d.Path == journalFile {
-			return err.WithHint("restore another backup into a new directory with --at (see entropy backup ls %s), or salvage the journal with: entropy repair --data %s", conf.Place, conf.Dir)
+			return err.WithHint("restore another backup into a new directory with --at (see entropy backup ls %s), or salvage the journal with: "+
+				"entropy repair --data %s", conf.Place, conf.Dir)
 		}
 	}
-	return err.WithHint("the other files are in %s; to recover the damaged ones, restore another backup into a second directory with --at (see entropy backup ls %s) and copy them over", conf.Dir, conf.Place)
+	return err.WithHint("the other files are in %s; "+
+		"to recover the damaged ones, restore another backup into a second directory with --at (see entropy backup ls %s) and copy them over", conf.Dir, conf.Place)
 }
 
 // restoring is a restore in progress.
@@ -128,7 +130,8 @@ func (w *restoring) run() (err error) {
 	defer w.unpack.Close()
 	w.result.Info, err = readList(w.ctx, w.from, w.list, w.file)
 	if errors.Is(err, fs.ErrNotExist) && w.result.Name == "" {
-		return entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", w.conf.Name, w.conf.Place).WithHint("list them with: entropy backup ls %s", w.conf.Place)
+		return entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", w.conf.Name, w.conf.Place).
+			WithHint("list them with: entropy backup ls %s", w.conf.Place)
 	}
 	if err != nil {
 		return err

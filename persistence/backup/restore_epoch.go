@@ -39,7 +39,8 @@ func refuseStale(ctx context.Context, t target, backups []string, r *Result) err
 	if err != nil || entropy.Generation(mine.Epoch) >= entropy.Generation(newest) {
 		return err
 	}
-	return entropy.Errorf(entropy.CodeConflict, "this data directory is out of date: %s has backups of a control plane that replaced it by a restore or promotion", r.Place).
+	return entropy.Errorf(entropy.CodeConflict,
+		"this data directory is out of date: %s has backups of a control plane that replaced it by a restore or promotion", r.Place).
 		WithHint("back up the new control plane instead; to keep backing up this directory, use a new, empty location")
 }
 

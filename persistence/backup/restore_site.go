@@ -132,7 +132,8 @@ func (s *site) close(keep bool) (err error) {
 
 func (s *site) fault(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space to restore into %s", s.lock.Path()).WithHint("free space there, or choose another directory")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space to restore into %s", s.lock.Path()).
+			WithHint("free space there, or choose another directory")
 	}
 	return err
 }

@@ -107,10 +107,12 @@ func (b *bucket) fault(err error) error {
 	case minio.NoSuchKey:
 		return fs.ErrNotExist
 	case minio.NoSuchBucket:
-		return entropy.Errorf(entropy.CodeNotFound, "bucket %s not found at %s", b.name, b.EndpointURL()).WithHint("create the bucket first, or set AWS_ENDPOINT_URL to the right server")
+		return entropy.Errorf(entropy.CodeNotFound, "bucket %s not found at %s", b.name, b.EndpointURL()).
+			WithHint("create the bucket first, or set AWS_ENDPOINT_URL to the right server")
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
 		return entropy.Errorf(entropy.CodeForbidden, "%s rejected the credentials for bucket %s: %s", b.EndpointURL(), b.name, r.Message).
 			WithHint("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "the bucket %s at %s: %v", b.name, b.EndpointURL(), err).WithHint("check that the server is running and has free space")
+	return entropy.Errorf(entropy.CodeUnavailable, "the bucket %s at %s: %v", b.name, b.EndpointURL(), err).
+		WithHint("check that the server is running and has free space")
 }

@@ -34,7 +34,8 @@ func (s *State) Check(dir string) error {
 	if s.Whole {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never completed a full copy", dir).WithHint("let entropy standby run until it reports its position, or restore a backup")
+	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never completed a full copy", dir).
+		WithHint("let entropy standby run until it reports its position, or restore a backup")
 }
 
 // ReadState returns what the standby in a directory has; nil when there is none.

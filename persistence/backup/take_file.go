@@ -94,7 +94,8 @@ func (w *taking) storeJournal(name string) (err error) {
 }
 
 func unreadable(err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "cannot read a file in the data directory: %v", err).WithHint("run entropy backup as the account that runs the control plane")
+	return entropy.Errorf(entropy.CodeInvalid, "cannot read a file in the data directory: %v", err).
+		WithHint("run entropy backup as the account that runs the control plane")
 }
 
 func (w *taking) database(name, rel string) (err error) {

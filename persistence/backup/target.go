@@ -103,12 +103,14 @@ func (d directory) fault(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the backup in %s", string(d)).WithHint("free space there, or choose a larger destination; older backups are removed only after a new one is verified")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the backup in %s", string(d)).
+			WithHint("free space there, or choose a larger destination; older backups are removed only after a new one is verified")
 	case errors.Is(err, syscall.EROFS):
 		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).
 			WithHint("mount it read-write; for a systemd service, add ReadWritePaths=%s with: systemctl edit entropy-control", string(d))
 	case errors.Is(err, fs.ErrPermission):
-		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).WithHint("give this account write access to %s, or choose another destination", string(d))
+		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).
+			WithHint("give this account write access to %s, or choose another destination", string(d))
 	}
 	return err
 }

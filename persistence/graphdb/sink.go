@@ -44,9 +44,11 @@ func (c Config) validate() error {
 	u, err := url.Parse(c.URL)
 	switch {
 	case err != nil || !slices.Contains(schemes, u.Scheme) || u.Hostname() == "":
-		return entropy.Errorf(entropy.CodeInvalid, "%q is not the URL of a graph database", withoutPassword(c.URL)).WithHint("write it as in bolt://localhost:7687, or bolt+s:// with TLS")
+		return entropy.Errorf(entropy.CodeInvalid, "%q is not the URL of a graph database", withoutPassword(c.URL)).
+			WithHint("write it as in bolt://localhost:7687, or bolt+s:// with TLS")
 	case u.User != nil:
-		return entropy.Errorf(entropy.CodeInvalid, "the URL of the graph database holds credentials").WithHint("put USER:PASSWORD into a file that only its owner may read, and name that")
+		return entropy.Errorf(entropy.CodeInvalid, "the URL of the graph database holds credentials").
+			WithHint("put USER:PASSWORD into a file that only its owner may read, and name that")
 	case u.Path != "" && u.Path != "/" || u.RawQuery != "" && !strings.HasPrefix(u.Scheme, "neo4j"):
 		return entropy.Errorf(entropy.CodeInvalid, "the URL of the graph database has more than a host and a port").WithHint("the database is named on its own")
 	case c.Password != "" && !strings.Contains(u.Scheme, "+") && !loopback(u.Hostname()):
@@ -158,13 +160,17 @@ func (s *Sink) explain(err error) error {
 	}
 	refused, ok := errors.AsType[*neo4j.Neo4jError](err)
 	if _, token := errors.AsType[*neo4j.TokenExpiredError](err); token || ok && strings.HasPrefix(refused.Code, "Neo.ClientError.Security.") {
-		return entropy.Errorf(entropy.CodeUnauthorized, "the graph database at %s refuses the credentials: %v", s.config.URL, err).WithHint("the file with the credentials holds USER:PASSWORD")
+		return entropy.Errorf(entropy.CodeUnauthorized, "the graph database at %s refuses the credentials: %v", s.config.URL, err).
+			WithHint("the file with the credentials holds USER:PASSWORD")
 	}
 	if ok {
-		return entropy.Errorf(entropy.CodeInternal, "the graph database at %s refuses: %s: %s", s.config.URL, refused.Code, refused.Msg).WithHint("does it speak Cypher, and is the database writable?")
+		return entropy.Errorf(entropy.CodeInternal, "the graph database at %s refuses: %s: %s", s.config.URL, refused.Code, refused.Msg).
+			WithHint("does it speak Cypher, and is the database writable?")
 	}
 	if strings.Contains(err.Error(), "commit") {
-		return entropy.Errorf(entropy.CodeUnknown, "the graph database at %s did not confirm: %v", s.config.URL, err).WithHint("write it again: repeating is harmless")
+		return entropy.Errorf(entropy.CodeUnknown, "the graph database at %s did not confirm: %v", s.config.URL, err).
+			WithHint("write it again: repeating is harmless")
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "the graph database at %s does not answer: %v", s.config.URL, err).WithHint("is it running, does it speak Bolt at that port, and with TLS (bolt+s://) or without (bolt://)?")
+	return entropy.Errorf(entropy.CodeUnavailable, "the graph database at %s does not answer: %v", s.config.URL, err).
+		WithHint("is it running, does it speak Bolt at that port, and with TLS (bolt+s://) or without (bolt://)?")
 }

@@ -120,7 +120,8 @@ func (t *tx) updateRun(first *net, count int64) (err error) {
 	if row, no := first.last.job, first.last.no; row.same {
 		changed, err = t.w.updateJob.exec(int64(row.version), row.state, no, no+count-1, int64(first.expected))
 	} else {
-		changed, err = t.w.turnJob.exec(int64(row.version), row.state, row.held, row.excluded, row.retried, row.blocked, int64(row.priority), row.eligible, row.wake, row.finished,
+		changed, err = t.w.turnJob.exec(int64(row.version), row.state, row.held, row.excluded,
+			row.retried, row.blocked, int64(row.priority), row.eligible, row.wake, row.finished,
 			no, no+count-1, int64(first.expected))
 	}
 	return moved(changed == count, err, first)

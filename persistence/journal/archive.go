@@ -79,13 +79,14 @@ func (j *Journal) copyEvents(ctx context.Context, to io.Writer, upto, most uint6
 				if end-begin.last >= most {
 					return nil
 				}
-				err = c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
-					e, err := decodeRow(row)
-					if err == nil {
-						err = errors.Join(k.row(row), lines.Encode(&e))
-					}
-					return err
-				})
+				err = c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq",
+					[]driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
+						e, err := decodeRow(row)
+						if err == nil {
+							err = errors.Join(k.row(row), lines.Encode(&e))
+						}
+						return err
+					})
 				if err = errors.Join(err, k.seal(s)); err != nil {
 					return err
 				}
@@ -113,7 +114,8 @@ func noteSum(dir, name string, sum hash.Hash) error {
 func ReadArchive(dir string, f func(entropy.Event) error) error {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "no archive found in %s", dir).WithHint("entropy prune creates the archive in the control plane's data directory when it removes events")
+		return entropy.Errorf(entropy.CodeNotFound, "no archive found in %s", dir).
+			WithHint("entropy prune creates the archive in the control plane's data directory when it removes events")
 	}
 	if err != nil {
 		return err

@@ -122,7 +122,8 @@ func (b *eventBody) scan(text []byte) bool {
 	rest, ok2 := bytes.CutSuffix(rest, beforeSchema)
 	id, rest, ok3 := bytes.Cut(rest, beforeTS)
 	ts, attrs, ok4 := bytes.Cut(rest, beforeSource)
-	if !ok1 || !ok2 || !ok3 || !ok4 || len(attrs) < 2 || attrs[0] != '{' || attrs[len(attrs)-1] != '}' || bytes.IndexByte(id, '\\') >= 0 || bytes.IndexByte(id, '"') >= 0 {
+	if !ok1 || !ok2 || !ok3 || !ok4 || len(attrs) < 2 || attrs[0] != '{' ||
+		attrs[len(attrs)-1] != '}' || bytes.IndexByte(id, '\\') >= 0 || bytes.IndexByte(id, '"') >= 0 {
 		return false
 	}
 	at, err := time.Parse(time.RFC3339Nano, string(ts))

@@ -200,7 +200,8 @@ func (j *Journal) readPiece(ctx context.Context, c *conn, upto uint64) (*piece, 
 		if p.count > 0 && s.last-begin.last > stepEvents {
 			break
 		}
-		err := c.each(ctx, "SELECT "+eventColumns+", v.entity"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)},
+		err := c.each(ctx, "SELECT "+eventColumns+", v.entity"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq",
+			[]driver.Value{int64(k.next), int64(s.last)},
 			func(row []driver.Value) error {
 				if err := k.row(row); err != nil {
 					return err
@@ -386,7 +387,8 @@ func (w *writer) remove(p *piece) error {
 	for id, c := range p.claims {
 		items, err := json.Marshal(c.Items)
 		if err == nil {
-			err = w.exec("INSERT OR REPLACE INTO claim_base(worker_id, incarnation, claim_seq, items) VALUES (?,?,?,?)", string(id), int64(c.Incarnation), int64(c.ClaimSeq), string(items))
+			err = w.exec("INSERT OR REPLACE INTO claim_base(worker_id, incarnation, claim_seq, items) VALUES (?,?,?,?)",
+				string(id), int64(c.Incarnation), int64(c.ClaimSeq), string(items))
 		}
 		if err != nil {
 			return err

@@ -49,16 +49,17 @@ func (r *Reader) EachEnded(ctx context.Context, before time.Time, f func(Ended) 
 // EndedActions calls f for every action that ended before a time.
 func (r *Reader) EndedActions(ctx context.Context, before time.Time, f func(Ended)) error {
 	return r.with(ctx, func(c *conn) error {
-		return c.each(ctx, "SELECT a.ordinal, a.id, d.record FROM action a JOIN doc d ON d.kind = ? AND d.id = a.id", []driver.Value{entropy.KindAction}, func(row []driver.Value) error {
-			var a entropy.Action
-			if err := json.Unmarshal([]byte(str(row[2])), &a); err != nil {
-				return err
-			}
-			if a.State.Terminal() && a.FinishedAt != nil && a.FinishedAt.Before(before) {
-				f(Ended{No: num(row[0]), ID: str(row[1]), FinishedAt: *a.FinishedAt})
-			}
-			return nil
-		})
+		return c.each(ctx, "SELECT a.ordinal, a.id, d.record FROM action a JOIN doc d ON d.kind = ? AND d.id = a.id",
+			[]driver.Value{entropy.KindAction}, func(row []driver.Value) error {
+				var a entropy.Action
+				if err := json.Unmarshal([]byte(str(row[2])), &a); err != nil {
+					return err
+				}
+				if a.State.Terminal() && a.FinishedAt != nil && a.FinishedAt.Before(before) {
+					f(Ended{No: num(row[0]), ID: str(row[1]), FinishedAt: *a.FinishedAt})
+				}
+				return nil
+			})
 	})
 }
 
@@ -88,7 +89,8 @@ func (r *Reader) Needed(ctx context.Context) (map[int64]bool, error) {
 	needed := make(map[int64]bool)
 	err := r.with(ctx, func(c *conn) error {
 		for _, sql := range []string{
-			`SELECT e.no FROM job_link l JOIN job j ON j.ordinal = l.ordinal JOIN entity e ON e.name = 'job:' || l.target WHERE l.kind = 'after' AND j.finished_ms IS NULL`,
+			`SELECT e.no FROM job_link l JOIN job j ON j.ordinal = l.ordinal JOIN entity e ` +
+				`ON e.name = 'job:' || l.target WHERE l.kind = 'after' AND j.finished_ms IS NULL`,
 			`SELECT m.ordinal FROM (SELECT DISTINCT l.target AS array FROM job_link l JOIN job j ON j.ordinal = l.ordinal WHERE j.finished_ms IS NULL)
 				JOIN job_link m ON m.kind = 'array' AND m.target = array`,
 			neededDescendants, neededAncestors,

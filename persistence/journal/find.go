@@ -21,7 +21,8 @@ func (r *Reader) Find(ctx context.Context, part string, limit int, kinds ...stri
 		for _, sql := range []string{
 			"SELECT name FROM entity WHERE name = ?1 || ?2 LIMIT ?4",
 			"SELECT name FROM entity WHERE name >= ?1 || ?2 AND name < ?1 || ?2 || '~' AND length(name) = length(?1) + ?3 LIMIT ?4",
-			"SELECT name FROM entity WHERE no > (SELECT max(no) FROM entity) - ?5 AND substr(name, -length(?2)) = ?2 AND length(name) = length(?1) + ?3 AND substr(name, 1, length(?1)) = ?1 LIMIT ?4",
+			"SELECT name FROM entity WHERE no > (SELECT max(no) FROM entity) - ?5 AND substr(name, " +
+				"-length(?2)) = ?2 AND length(name) = length(?1) + ?3 AND substr(name, 1, length(?1)) = ?1 LIMIT ?4",
 		} {
 			for _, kind := range kinds {
 				args := []driver.Value{kind + ":", part, generated, int64(limit - len(ids)), int64(findNewest)}

@@ -67,7 +67,8 @@ func (p *repair) copyKeptEvents() error {
 			p.Lost++
 			return nil //nolint:nilerr // it is counted, and the others are still worth saving
 		}
-		return p.w.exec("INSERT OR IGNORE INTO kept_event("+keptColumns+") SELECT ?, no, ?, ?, ?, ? FROM entity WHERE no=?", row[0], row[2], row[3], row[4], row[5], row[6])
+		return p.w.exec("INSERT OR IGNORE INTO kept_event("+keptColumns+") SELECT ?, no, ?, ?, ?, ? FROM entity WHERE no=?",
+			row[0], row[2], row[3], row[4], row[5], row[6])
 	})
 	if isCorrupt(err) {
 		return nil

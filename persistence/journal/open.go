@@ -184,7 +184,8 @@ func (w *writer) tune(ctx context.Context, cfg *Config) error {
 		return err
 	}
 	if journal != "wal" || sync != 2 && !cfg.unsafe {
-		return entropy.Errorf(entropy.CodeInternal, "SQLite did not apply the required settings: journal_mode=%s, synchronous=%d; acknowledged events could be lost", journal, sync).
+		return entropy.Errorf(entropy.CodeInternal,
+			"SQLite did not apply the required settings: journal_mode=%s, synchronous=%d; acknowledged events could be lost", journal, sync).
 			WithHint("if the data directory is on a network file system, move it to a local disk")
 	}
 	return nil
@@ -257,5 +258,6 @@ func openError(path string, err error) error {
 
 func damaged(path string, why error) error {
 	return entropy.Errorf(entropy.CodeConflict, "the journal %s is damaged: %v", path, why).
-		WithHint("stop the control plane and keep a copy of the file; check the damage with: entropy verify --data %[1]s; then restore a backup, or salvage the intact data with: entropy repair --data %[1]s", filepath.Dir(path))
+		WithHint("stop the control plane and keep a copy of the file; check the damage with: entropy verify --data %[1]s; "+
+			"then restore a backup, or salvage the intact data with: entropy repair --data %[1]s", filepath.Dir(path))
 }

@@ -40,7 +40,8 @@ type schedulingColumns struct {
 }
 
 func turningOf(j *entropy.Job) schedulingColumns {
-	return schedulingColumns{held: j.Held, excluded: len(j.Excluded) > 0, retried: j.Retried(), blocked: j.Blocked, priority: j.Priority(), eligible: milli(j.EligibleAt), wake: milliOrNil(j.WakeAt()), finished: milli(j.FinishedAt)}
+	return schedulingColumns{held: j.Held, excluded: len(j.Excluded) > 0, retried: j.Retried(), blocked: j.Blocked,
+		priority: j.Priority(), eligible: milli(j.EligibleAt), wake: milliOrNil(j.WakeAt()), finished: milli(j.FinishedAt)}
 }
 
 // recordEvery is how many events of a job at most lie between two of its records, and

@@ -48,7 +48,8 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 		word    = `iif(ordinal > (SELECT ordinal` + pending + `1) AND (` + kind + `) = (SELECT ` + kind + pending + `1),
 			'', hex(concat_ws(char(10), priority, held, excluded + 2*retried, queue, tenant, demand || ' ', handler || ' ')))`
 	)
-	sql := `SELECT max(ordinal), group_concat(line, char(10) ORDER BY ordinal) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
+	sql := `SELECT max(ordinal), group_concat(line, char(10) ORDER BY ordinal) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` +
+		word + `) AS line` +
 		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
 	kinds := make(queuedKinds)
 	newFiles, err := r.queuedWithNewFileRules(ctx)
@@ -104,7 +105,8 @@ func decodeQueued(word string) (q QueuedJob, err error) {
 	if err != nil || len(f) < 7 {
 		return q, fmt.Errorf("its row is damaged: %.200q", joined)
 	}
-	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] == "1" || f[2] == "3", Retried: f[2] == "2" || f[2] == "3", Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
+	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] == "1" || f[2] == "3", Retried: f[2] == "2" || f[2] == "3",
+		Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
 	if q.Priority, err = strconv.Atoi(f[0]); err == nil && f[5] != " " {
 		err = json.Unmarshal([]byte(f[5]), q.Demand)
 	}
@@ -149,7 +151,8 @@ func (r *Reader) Waiting(ctx context.Context) (map[string]int, error) {
 // EachLeased calls f for every job that has a live lease: those assigned and
 // running. As EachQueued, it reads in pieces.
 func (r *Reader) EachLeased(ctx context.Context, f func(*entropy.Job) error) error {
-	return r.eachJob(ctx, "SELECT "+jobColumns+" FROM lease l CROSS JOIN job j ON j.ordinal = l.ordinal "+jobJoins+" WHERE l.ordinal > ? ORDER BY l.ordinal LIMIT ?", f)
+	return r.eachJob(ctx,
+		"SELECT "+jobColumns+" FROM lease l CROSS JOIN job j ON j.ordinal = l.ordinal "+jobJoins+" WHERE l.ordinal > ? ORDER BY l.ordinal LIMIT ?", f)
 }
 
 // eachJob calls f with the whole jobs of a query as scan takes it.
@@ -171,7 +174,8 @@ func (r *Reader) eachJob(ctx context.Context, sql string, f func(*entropy.Job) e
 // EachWake calls f for every job whose WakeAt is set, with that time in UTC. As
 // EachQueued, it reads in pieces.
 func (r *Reader) EachWake(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error {
-	const sql = `SELECT ordinal, id, wake_ms FROM job WHERE ordinal IN (SELECT ordinal FROM job WHERE wake_ms IS NOT NULL) AND ordinal > ? ORDER BY ordinal LIMIT ?`
+	const sql = `SELECT ordinal, id, ` +
+		`wake_ms FROM job WHERE ordinal IN (SELECT ordinal FROM job WHERE wake_ms IS NOT NULL) AND ordinal > ? ORDER BY ordinal LIMIT ?`
 	type wake struct {
 		id entropy.JobID
 		at time.Time
@@ -184,7 +188,8 @@ func (r *Reader) EachWake(ctx context.Context, f func(id entropy.JobID, at time.
 // Leases returns the assignments that hold a lease at a worker.
 func (r *Reader) Leases(ctx context.Context, worker entropy.WorkerID) (held []entropy.Held, err error) {
 	err = r.with(ctx, func(c *conn) error {
-		return c.each(ctx, "SELECT j.id, l.assignment_id FROM lease l JOIN job j USING(ordinal) WHERE l.worker_id=? ORDER BY l.ordinal", []driver.Value{string(worker)},
+		return c.each(ctx, "SELECT j.id, l.assignment_id FROM lease l JOIN job j USING(ordinal) WHERE l.worker_id=? ORDER BY l.ordinal",
+			[]driver.Value{string(worker)},
 			func(row []driver.Value) error {
 				held = append(held, entropy.Held{JobID: entropy.JobID(str(row[0])), AssignmentID: entropy.AssignmentID(str(row[1]))})
 				return nil

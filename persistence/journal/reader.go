@@ -321,7 +321,8 @@ func exists(path string) error {
 	fi, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return entropy.Errorf(entropy.CodeNotFound, "no journal found at %s", path).WithHint("the journal is the file journal.db in the control plane's data directory")
+		return entropy.Errorf(entropy.CodeNotFound, "no journal found at %s", path).
+			WithHint("the journal is the file journal.db in the control plane's data directory")
 	case err == nil && fi.IsDir():
 		return entropy.Errorf(entropy.CodeInvalid, "%s is a directory", path).WithHint("specify the file journal.db in that directory")
 	}

@@ -186,29 +186,30 @@ func (p *repair) copyBatch(k *checker, s sealRow, known map[int64]bool) error {
 	var rows int
 	var grants []*grant
 	names := make(map[int64]string)
-	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
-		if err := k.row(row); err != nil {
+	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq",
+		[]driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
+			if err := k.row(row); err != nil {
+				return err
+			}
+			rows++
+			no := num(row[6])
+			if !known[no] {
+				names[no] = str(row[1])
+			}
+			p.w.events.add(row[0], row[6], row[2], row[3], row[4], row[5])
+			if str(row[3]) != entropy.JobAssigned {
+				return nil
+			}
+			e, err := decodeRow(row)
+			if err != nil {
+				return err
+			}
+			g, err := grantOf(e)
+			if err == nil && g.claimed() {
+				grants = append(grants, g)
+			}
 			return err
-		}
-		rows++
-		no := num(row[6])
-		if !known[no] {
-			names[no] = str(row[1])
-		}
-		p.w.events.add(row[0], row[6], row[2], row[3], row[4], row[5])
-		if str(row[3]) != entropy.JobAssigned {
-			return nil
-		}
-		e, err := decodeRow(row)
-		if err != nil {
-			return err
-		}
-		g, err := grantOf(e)
-		if err == nil && g.claimed() {
-			grants = append(grants, g)
-		}
-		return err
-	})
+		})
 	if err == nil {
 		err = k.seal(s)
 	}
@@ -242,23 +243,24 @@ func (p *repair) rebuild() error {
 		}
 	}
 	var at *rebuilt
-	err := p.w.each(p.ctx, "SELECT "+eventColumns+", v.entity FROM event v JOIN entity n ON n.no = v.entity ORDER BY v.entity, v.version", nil, func(row []driver.Value) error {
-		if no := num(row[6]); at == nil || at.no != no {
-			if err := p.store(at); err != nil {
-				return err
+	err := p.w.each(p.ctx, "SELECT "+eventColumns+", v.entity FROM event v JOIN entity n ON n.no = v.entity ORDER BY v.entity, v.version",
+		nil, func(row []driver.Value) error {
+			if no := num(row[6]); at == nil || at.no != no {
+				if err := p.store(at); err != nil {
+					return err
+				}
+				var err error
+				if at, err = p.begin(no, str(row[1])); err != nil {
+					return err
+				}
 			}
-			var err error
-			if at, err = p.begin(no, str(row[1])); err != nil {
-				return err
+			e, err := decodeRow(row)
+			if err == nil && e.Version > at.version {
+				at.version = e.Version
+				err = at.apply(e)
 			}
-		}
-		e, err := decodeRow(row)
-		if err == nil && e.Version > at.version {
-			at.version = e.Version
-			err = at.apply(e)
-		}
-		return err
-	})
+			return err
+		})
 	return errors.Join(err, p.store(at))
 }
 
@@ -295,37 +297,38 @@ func (p *repair) begin(no int64, name string) (*rebuilt, error) {
 // copyBases copies what is left of entities whose events were removed, and makes those
 // again that have none any more.
 func (p *repair) copyBases() error {
-	return p.old.each(p.ctx, "SELECT b.no, b.version, b.record, b.crc, n.name FROM base b JOIN entity n ON n.no = b.no ORDER BY b.no", nil, func(row []driver.Value) error {
-		no, name, record, spec := num(row[0]), str(row[4]), str(row[2]), ""
-		if kind, _ := entropy.SplitEntity(name); kind == entropy.KindJob {
-			s, err := storedJob(p.ctx, p.old, no)
-			if err != nil || s == nil {
+	return p.old.each(p.ctx, "SELECT b.no, b.version, b.record, b.crc, n.name FROM base b JOIN entity n ON n.no = b.no ORDER BY b.no",
+		nil, func(row []driver.Value) error {
+			no, name, record, spec := num(row[0]), str(row[4]), str(row[2]), ""
+			if kind, _ := entropy.SplitEntity(name); kind == entropy.KindJob {
+				s, err := storedJob(p.ctx, p.old, no)
+				if err != nil || s == nil {
+					p.Missing++
+					return nil //nolint:nilerr // its state is damaged, and its events are in the archive
+				}
+				if spec = s.spec; record == "" {
+					record = s.record
+				}
+			}
+			if baseCRC(name, uint64(num(row[1])), record, spec) != num(row[3]) {
 				p.Missing++
-				return nil //nolint:nilerr // its state is damaged, and its events are in the archive
+				return nil
 			}
-			if spec = s.spec; record == "" {
-				record = s.record
+			if err := p.w.exec("INSERT OR IGNORE INTO entity(no, name) VALUES (?,?)", no, name); err != nil {
+				return err
 			}
-		}
-		if baseCRC(name, uint64(num(row[1])), record, spec) != num(row[3]) {
-			p.Missing++
-			return nil
-		}
-		if err := p.w.exec("INSERT OR IGNORE INTO entity(no, name) VALUES (?,?)", no, name); err != nil {
-			return err
-		}
-		if err := p.w.exec("INSERT INTO base(no, version, record, crc) VALUES (?,?,?,?)", row[:4]...); err != nil {
-			return err
-		}
-		if n, err := p.w.number(p.ctx, "SELECT count(*) FROM event WHERE entity=?", no); err != nil || n > 0 {
-			return err
-		}
-		e, err := p.begin(no, name)
-		if err != nil {
-			return err
-		}
-		return p.store(e)
-	})
+			if err := p.w.exec("INSERT INTO base(no, version, record, crc) VALUES (?,?,?,?)", row[:4]...); err != nil {
+				return err
+			}
+			if n, err := p.w.number(p.ctx, "SELECT count(*) FROM event WHERE entity=?", no); err != nil || n > 0 {
+				return err
+			}
+			e, err := p.begin(no, name)
+			if err != nil {
+				return err
+			}
+			return p.store(e)
+		})
 }
 
 // store writes the derived rows of an entity.

@@ -126,15 +126,18 @@ func (v *verifier) look() error {
 
 // part returns who does a part of the work.
 func (v *verifier) part(c *conn) *verifier {
-	return &verifier{Report: &Report{ClusterID: v.ClusterID, Seq: v.Seq, States: make(map[entropy.State]uint64)}, ctx: v.ctx, c: c, progress: v.progress, based: v.based,
+	return &verifier{Report: &Report{ClusterID: v.ClusterID, Seq: v.Seq, States: make(map[entropy.State]uint64)},
+		ctx: v.ctx, c: c, progress: v.progress, based: v.based,
 		claims: make(map[entropy.WorkerID]*Claim)}
 }
 
 // add takes over what a part has found. The parts come in order.
 func (v *verifier) add(o *verifier) {
 	for _, n := range []struct{ to, from *uint64 }{
-		{&v.Removed, &o.Removed}, {&v.Events, &o.Events}, {&v.Batches, &o.Batches}, {&v.Jobs, &o.Jobs}, {&v.Workers, &o.Workers}, {&v.Tokens, &o.Tokens}, {&v.Documents, &o.Documents},
-		{&v.ProblemCount, &o.ProblemCount}, {&v.leases, &o.leases}, {&v.labels, &o.labels}, {&v.links, &o.links}, {&v.numbers, &o.numbers}, {&v.record, &o.record}, {&v.actions, &o.actions},
+		{&v.Removed, &o.Removed}, {&v.Events, &o.Events}, {&v.Batches, &o.Batches}, {&v.Jobs, &o.Jobs},
+		{&v.Workers, &o.Workers}, {&v.Tokens, &o.Tokens}, {&v.Documents, &o.Documents},
+		{&v.ProblemCount, &o.ProblemCount}, {&v.leases, &o.leases}, {&v.labels, &o.labels},
+		{&v.links, &o.links}, {&v.numbers, &o.numbers}, {&v.record, &o.record}, {&v.actions, &o.actions},
 	} {
 		*n.to += *n.from
 	}
@@ -339,7 +342,8 @@ func (v *verifier) readClaimBase() error {
 // entities replays each entity behind one number, up to another, and compares.
 func (v *verifier) entities(after, upto int64) error {
 	some := []driver.Value{after, upto}
-	err := v.c.each(v.ctx, "SELECT "+eventColumns+", v.entity FROM event v JOIN entity n ON n.no = v.entity WHERE v.entity > ? AND v.entity <= ? ORDER BY v.entity, v.version", some,
+	err := v.c.each(v.ctx,
+		"SELECT "+eventColumns+", v.entity FROM event v JOIN entity n ON n.no = v.entity WHERE v.entity > ? AND v.entity <= ? ORDER BY v.entity, v.version", some,
 		func(row []driver.Value) error {
 			v.step()
 			if no := num(row[6]); v.replay == nil || v.replay.no != no {
@@ -358,7 +362,9 @@ func (v *verifier) entities(after, upto int64) error {
 	if err := v.compare(); err != nil || !v.based {
 		return err
 	}
-	return v.c.each(v.ctx, "SELECT b.no, n.name FROM base b JOIN entity n ON n.no = b.no WHERE b.no > ? AND b.no <= ? AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = b.no)", some,
+	return v.c.each(v.ctx,
+		"SELECT b.no, n.name FROM base b JOIN entity n ON n.no = b.no WHERE b.no > ? AND b.no <= ? AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = b.no)",
+		some,
 		func(row []driver.Value) error {
 			if err := v.begin(num(row[0]), str(row[1])); err != nil {
 				return err

@@ -181,7 +181,8 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 		}
 	case r.follows(last):
 	case r.cfg.Source.Contains(last), entropy.Generation(last.Epoch) < entropy.Generation(epoch):
-		r.cfg.Logger.Warn("the sink has a different history or lacks removed events; sending the journal from the beginning", "sink", r.cfg.Name, "at", last, "epoch", epoch)
+		r.cfg.Logger.Warn("the sink has a different history or lacks removed events; sending the journal from the beginning",
+			"sink", r.cfg.Name, "at", last, "epoch", epoch)
 		if s, ok := r.cfg.Sink.(Resetter); ok {
 			if err := s.Reset(ctx); err != nil {
 				return last, err

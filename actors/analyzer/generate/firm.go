@@ -133,7 +133,8 @@ func (m *firm) orders() {
 				step  string
 				after time.Duration
 				sigma float64
-			}{{"received", 0, 0}, {"paid", 20 * time.Minute, 0.6}, {"packed", 5 * time.Hour, 0.3}, {"shipped", 30 * time.Hour, 0.3}, {"delivered", 40 * time.Hour, 0.4}} {
+			}{{"received", 0, 0}, {"paid", 20 * time.Minute, 0.6}, {"packed", 5 * time.Hour, 0.3},
+				{"shipped", 30 * time.Hour, 0.3}, {"delivered", 40 * time.Hour, 0.4}} {
 				at = at.Add(m.lognormal(s.after, s.sigma))
 				if at.Before(m.day(m.Days)) {
 					m.events = append(m.events, Event{Entity: id, Step: s.step, Case: id, At: at})

@@ -97,7 +97,8 @@ func (c Config) Validate() error {
 		return entropy.Errorf(entropy.CodeInvalid, "invalid prediction mode %q", string(c.Predict)).WithHint("use none, some or all")
 	}
 	if c.Memory != 0 && c.Memory < LeastMemory {
-		return entropy.Errorf(entropy.CodeInvalid, "%d bytes of memory are not enough for the analyzer", c.Memory).WithHint("give it at least 16 MiB, or disable it with --no-analyzer")
+		return entropy.Errorf(entropy.CodeInvalid, "%d bytes of memory are not enough for the analyzer", c.Memory).
+			WithHint("give it at least 16 MiB, or disable it with --no-analyzer")
 	}
 	return nil
 }

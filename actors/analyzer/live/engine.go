@@ -53,7 +53,8 @@ type engine struct {
 }
 
 func newEngine(c Config) *engine {
-	e := &engine{analyzer: analyzer.New(c.Analyzer), predict: c.Predict, skew: c.Analyzer.Skew, warn: c.Logger.Warn, sources: make(map[string]*source), phi: newPhi()}
+	e := &engine{analyzer: analyzer.New(c.Analyzer), predict: c.Predict, skew: c.Analyzer.Skew,
+		warn: c.Logger.Warn, sources: make(map[string]*source), phi: newPhi()}
 	e.episodes.found = make(map[episodeKey]analyzer.Deviation)
 	if e.skew <= 0 {
 		e.skew = 5 * time.Minute
@@ -250,7 +251,8 @@ func (e *engine) silence(s *source, allowed time.Duration) {
 	}
 	v, err := silentEvent(s.system, s.spoke, e.mark, allowed)
 	e.say(v, err)
-	e.warn("a source has been silent for unusually long; its events are not reported as late until it resumes", "source", s.system, "since", s.spoke, "allowed", allowed)
+	e.warn("a source has been silent for unusually long; its events are not reported as late until it resumes",
+		"source", s.system, "since", s.spoke, "allowed", allowed)
 }
 
 // collect turns what was found into events.

@@ -35,7 +35,8 @@ const unclaimedTTL = 24 * time.Hour
 // episodic reports whether a finding is an episode of a series. Late and missing events are
 // dated by the event before them, which every replay agrees on. The peer comparison ends its own.
 func episodic(channel string, sensitive bool) bool {
-	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing && !entropy.IsPeerChannel(channel) || channel == analyzer.Value && !sensitive
+	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing &&
+		!entropy.IsPeerChannel(channel) || channel == analyzer.Value && !sensitive
 }
 
 // opened notes a finding, and reports whether it is new.
@@ -109,7 +110,8 @@ func (e *engine) expire(now time.Time) {
 			h.expires = now.Add(unclaimedTTL)
 		case now.After(h.expires):
 			if delete(e.episodes.inherited, key); h.alarm.Open {
-				v, err := recoveredEvent(&analyzer.Ended{Entity: key.entity, Step: key.step, Channel: key.channel, From: h.alarm.Window.From, At: now, How: analyzer.EndedForgotten})
+				v, err := recoveredEvent(&analyzer.Ended{Entity: key.entity, Step: key.step,
+					Channel: key.channel, From: h.alarm.Window.From, At: now, How: analyzer.EndedForgotten})
 				e.say(v, err)
 			}
 		}

@@ -92,7 +92,8 @@ func predictedEvent(o *analyzer.Observation, p *entropy.PredictedAttrs, cause st
 
 // prediction returns a prediction in the words of the API.
 func prediction(step string, p *analyzer.Prediction) entropy.PredictedAttrs {
-	attrs := entropy.PredictedAttrs{Step: step, Since: p.Since.UTC(), Next: []entropy.ExpectedStep{}, Confidence: analyzer.Finite(p.Confidence), Model: entropy.EntropyModel}
+	attrs := entropy.PredictedAttrs{Step: step, Since: p.Since.UTC(), Next: []entropy.ExpectedStep{},
+		Confidence: analyzer.Finite(p.Confidence), Model: entropy.EntropyModel}
 	for _, x := range p.Next {
 		attrs.Next = append(attrs.Next, entropy.ExpectedStep{Step: x.Step, P: analyzer.Finite(x.P)})
 	}
@@ -135,7 +136,8 @@ func phiEvent(s *slot, begin time.Time) (entropy.Event, error) {
 		kinds[k.kind] = analyzer.Finite(k.phi())
 	}
 	return event(entropy.EntropyPhi, "system:phi", "phi:"+begin.UTC().Format(time.RFC3339), begin.Add(time.Hour), nil,
-		entropy.PhiAttrs{Phi: analyzer.Finite(s.all.phi()), Events: s.all.events, Absent: s.all.absent, Window: entropy.TimeWindow{From: begin.UTC(), To: begin.Add(time.Hour).UTC()}, Kinds: kinds})
+		entropy.PhiAttrs{Phi: analyzer.Finite(s.all.phi()), Events: s.all.events, Absent: s.all.absent,
+			Window: entropy.TimeWindow{From: begin.UTC(), To: begin.Add(time.Hour).UTC()}, Kinds: kinds})
 }
 
 func orEmpty(s []string) []string {

@@ -91,7 +91,8 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 		}
 	}
 	if m.ID = entropy.NewID(); m.Event != "" {
-		m.ID = identifier(fmt.Sprintf("%q", []string{m.Entity, m.Step, fmt.Sprint(m.From.Unix(), m.Until.Unix()), m.Repeat, m.Rule, m.Zone, m.Except, m.Reason}))[len("ent-"):]
+		m.ID = identifier(fmt.Sprintf("%q",
+			[]string{m.Entity, m.Step, fmt.Sprint(m.From.Unix(), m.Until.Unix()), m.Repeat, m.Rule, m.Zone, m.Except, m.Reason}))[len("ent-"):]
 	}
 	full, known := false, false
 	if err := w.ask(ctx, func(e *engine) {
@@ -103,7 +104,8 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 		return m, err
 	}
 	if full {
-		return m, entropy.Errorf(entropy.CodeInvalid, "the limit of %d mutes has been reached", maxMutes).WithHint("replace several mutes with one that repeats weekly or yearly")
+		return m, entropy.Errorf(entropy.CodeInvalid, "the limit of %d mutes has been reached", maxMutes).
+			WithHint("replace several mutes with one that repeats weekly or yearly")
 	}
 	m.By, m.Ended = entropy.PrincipalFrom(ctx).String(), false
 	return m, w.recordMute(ctx, &m)

@@ -59,8 +59,10 @@ func (w *Watcher) snapshot(ctx context.Context) {
 
 func (e *engine) health() entropy.EntropyHealth {
 	h := e.analyzer.Health()
-	return entropy.EntropyHealth{Series: h.Series, Cases: h.Cases, Open: len(e.book.open), Evicted: h.Evicted, CasesCut: h.CasesCut, Events: e.events, Duplicates: h.Duplicates,
-		Skewed: h.Skewed + e.skewed, Reordered: h.Reordered, Unlearned: h.Unlearned, Tests: h.Tests, Limit: analyzer.Finite(h.Limit), FalseAlarms: analyzer.Finite(h.Expected),
+	return entropy.EntropyHealth{Series: h.Series, Cases: h.Cases, Open: len(e.book.open),
+		Evicted: h.Evicted, CasesCut: h.CasesCut, Events: e.events, Duplicates: h.Duplicates,
+		Skewed: h.Skewed + e.skewed, Reordered: h.Reordered, Unlearned: h.Unlearned,
+		Tests: h.Tests, Limit: analyzer.Finite(h.Limit), FalseAlarms: analyzer.Finite(h.Expected),
 		Deviations: e.deviations, Predictions: e.predictions}
 }
 
@@ -83,7 +85,8 @@ func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyS
 		}
 		st.Phi, st.Kinds = e.phi.now()
 		for _, s := range e.order {
-			st.Sources = append(st.Sources, entropy.EntropySource{System: s.system, Clock: s.clock(e.mark).UTC(), Heard: s.spoke.UTC(), Silent: s.silent, LagMS: s.lag.Milliseconds()})
+			st.Sources = append(st.Sources,
+				entropy.EntropySource{System: s.system, Clock: s.clock(e.mark).UTC(), Heard: s.spoke.UTC(), Silent: s.silent, LagMS: s.lag.Milliseconds()})
 		}
 		if digest {
 			st.Digest = e.analyzer.Digest()
@@ -130,7 +133,8 @@ func (w *Watcher) Predict(ctx context.Context, id string) (p entropy.EntropyPred
 			p = entropy.EntropyPrediction{Case: id, PredictedAttrs: prediction(x.Step, &x)}
 		}
 	}); err == nil && !found {
-		err = entropy.Errorf(entropy.CodeNotFound, "no case %.80q is in progress", id).WithHint("a case is a set of events with the same correlation_id; a finished case has no next step")
+		err = entropy.Errorf(entropy.CodeNotFound, "no case %.80q is in progress", id).
+			WithHint("a case is a set of events with the same correlation_id; a finished case has no next step")
 	}
 	return p, err
 }
@@ -222,10 +226,13 @@ func (w *Watcher) Adopt(ctx context.Context, entity, step, reason string) error 
 
 func seriesReport(v *analyzer.View) entropy.EntropySeries {
 	r := &v.Result
-	s := entropy.EntropySeries{EntityID: v.Entity, Step: v.Step, N: analyzer.Finite(max(v.N, v.Ended)), Tested: v.Tested, Open: !v.Deviating.IsZero(), Channel: v.Channel,
-		Window: entropy.TimeWindow{From: v.From.UTC(), To: v.To.UTC()}, Buckets: []entropy.EntropyRange{}, Entropy: analyzer.Finite(r.Entropy), Normal: analyzer.Finite(r.Normal),
+	s := entropy.EntropySeries{EntityID: v.Entity, Step: v.Step, N: analyzer.Finite(max(v.N, v.Ended)),
+		Tested: v.Tested, Open: !v.Deviating.IsZero(), Channel: v.Channel,
+		Window: entropy.TimeWindow{From: v.From.UTC(), To: v.To.UTC()}, Buckets: []entropy.EntropyRange{},
+		Entropy: analyzer.Finite(r.Entropy), Normal: analyzer.Finite(r.Normal),
 		P50: r.Is.P50.Milliseconds(), P95: r.Is.P95.Milliseconds(), NormalP50: r.Was.P50.Milliseconds(), NormalP95: r.Was.P95.Milliseconds(),
-		JSDBits: analyzer.Finite(r.Divergence), P: analyzer.Finite(r.P), Why: []string{}, Examples: orEmpty(v.Cases()), Hours: append([]float64{}, v.Hours...), Recent: []float64{},
+		JSDBits: analyzer.Finite(r.Divergence), P: analyzer.Finite(r.P), Why: []string{},
+		Examples: orEmpty(v.Cases()), Hours: append([]float64{}, v.Hours...), Recent: []float64{},
 		Next: analyzer.Gap(v.Next), Again: analyzer.Gap(v.Again), Outcomes: []entropy.OutcomeShare{}}
 	if s.Open || r.P < 0.01 {
 		s.Why = orEmpty(v.Why)

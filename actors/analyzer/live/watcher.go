@@ -56,7 +56,8 @@ func Open(ctx context.Context, c Config) (*Watcher, error) {
 		pace: usualPace, engines: make(chan rebuilt, 1)}
 	w.stats.State = entropy.EntropyRebuilding
 	now := c.Now()
-	e, err := event(entropy.EntropyStarted, "system:analyzer", fmt.Sprintf("started:%s:%s", now.UTC().Format(time.RFC3339Nano), entropy.NewID()), now, nil, struct{}{})
+	e, err := event(entropy.EntropyStarted,
+		"system:analyzer", fmt.Sprintf("started:%s:%s", now.UTC().Format(time.RFC3339Nano), entropy.NewID()), now, nil, struct{}{})
 	if err == nil {
 		err = w.record(ctx, []entropy.Event{e})
 	}
@@ -307,7 +308,8 @@ func (w *Watcher) ask(ctx context.Context, f func(e *engine)) error {
 	case <-w.ended:
 		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer has stopped").WithHint("try again when the control plane is running")
 	case <-ctx.Done():
-		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer did not respond in time: %v", context.Cause(ctx)).WithHint("it may still be reading past events; try again in a minute")
+		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer did not respond in time: %v", context.Cause(ctx)).
+			WithHint("it may still be reading past events; try again in a minute")
 	}
 	<-done
 	return nil

@@ -160,7 +160,8 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 		if e.Type == entropy.JobAssigned || e.Type == entropy.JobStarted {
 			all[len(all)-1].Least = prompt
 		}
-		if j.pending.Equal(e.TS) && e.Type != entropy.JobAssigned && e.Type != entropy.JobStarted && !last && len(m.jobs.now)+len(m.jobs.old) > 1 { // it is not late behind other jobs
+		// it is not late behind other jobs
+		if j.pending.Equal(e.TS) && e.Type != entropy.JobAssigned && e.Type != entropy.JobStarted && !last && len(m.jobs.now)+len(m.jobs.old) > 1 {
 			all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})
 		}
 	}
@@ -308,7 +309,8 @@ func (m *Mapper) action(e *entropy.Event, id string) (all []analyzer.Observation
 	case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionRetryingType:
 		all = a.ended(e, &attrs, id)
 	}
-	all = append(all, analyzer.Observation{Entity: entropy.Entity(entropy.KindAction, attrs.Command), Step: tail(e.Type), Case: "action/" + id, Last: terminal[e.Type], Open: true})
+	all = append(all, analyzer.Observation{Entity: entropy.Entity(entropy.KindAction, attrs.Command),
+		Step: tail(e.Type), Case: "action/" + id, Last: terminal[e.Type], Open: true})
 	if terminal[e.Type] {
 		m.actions.remove(id)
 	}

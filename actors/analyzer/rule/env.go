@@ -62,7 +62,8 @@ func Fields() []string {
 
 // The functions of the library that an expression may use: none of them loops over
 // more than what is there, nor makes much out of little.
-var functions = []string{"abs", "ceil", "first", "float", "floor", "hasPrefix", "hasSuffix", "int", "last", "len", "lower", "max", "min", "round", "string", "trim", "upper"}
+var functions = []string{"abs", "ceil", "first", "float", "floor", "hasPrefix", "hasSuffix",
+	"int", "last", "len", "lower", "max", "min", "round", "string", "trim", "upper"}
 
 const (
 	maxNodes = 500     // of an expression

@@ -267,7 +267,8 @@ func (e *Engine) demote(k harmKey) (Order, bool) {
 		return Order{}, false
 	}
 	at := demotedAttrs{harmKey: k, At: t.UTC(), Worse: w, Better: b, Evidence: ev,
-		Why: fmt.Sprintf("%d of %d actions %s of rule %s were followed by more surprise of their %s than before, and than others had: it asks from now on, until entropy rules reset %s",
+		Why: fmt.Sprintf("%d of %d actions %s of rule %s were followed by more surprise of their %s than before, and than others had: "+
+			"it asks from now on, until entropy rules reset %s",
 			w, w+b, k.Command, k.Rule, k.Kind, k.Rule)}
 	return e.demotion(at), true
 }

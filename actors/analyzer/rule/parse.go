@@ -283,7 +283,8 @@ func (r *reader) do(n *yaml.Node, x *Rule) {
 		},
 		"priority": func(n *yaml.Node) {
 			r.text("priority", &d.Priority)(n)
-			if p, err := strconv.Atoi(d.Priority); !slices.Contains([]string{"low", "normal", "high"}, d.Priority) && (err != nil || p < entropy.MinPriority || p > entropy.MaxPriority) {
+			if p, err := strconv.Atoi(d.Priority); !slices.Contains([]string{"low", "normal", "high"}, d.Priority) &&
+				(err != nil || p < entropy.MinPriority || p > entropy.MaxPriority) {
 				r.bad(n, "priority is %s; it must be low, normal, high or a number from %d to %d", kindOf(n), entropy.MinPriority, entropy.MaxPriority)
 			}
 		},

@@ -29,7 +29,8 @@ func Rehearse(s *Set, rows []Row) Rehearsal {
 				out.Suggestions = append(out.Suggestions, made)
 			}
 			if o.Ask != nil {
-				coming = append(coming, actionRow(o.Ask, entropy.ActionStartedType, entropy.ActionStarted, at), actionRow(o.Ask, entropy.ActionSucceededType, entropy.ActionSucceeded, at.Add(rehearsed)))
+				coming = append(coming, actionRow(o.Ask, entropy.ActionStartedType, entropy.ActionStarted, at),
+					actionRow(o.Ask, entropy.ActionSucceededType, entropy.ActionSucceeded, at.Add(rehearsed)))
 			}
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // any anomaly of a worker must not act on them. Only a remedy sees them: a rule whose condition
 // names one of their channels, as in channel == "slow" or channel in ["slow"].
 
-var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` + entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
+var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
+	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
 
 // HasRemedies reports whether a rule sees the deviations of the peer comparison.
 func (s *Set) HasRemedies() bool {

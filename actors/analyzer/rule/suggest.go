@@ -85,7 +85,8 @@ func Request(s *entropy.Suggestion) (entropy.ActionRequest, error) {
 	if s.Tenant != "" {
 		tags["tenant"] = s.Tenant
 	}
-	attrs, err := json.Marshal(&entropy.ActionSpec{Command: s.Command, Args: s.Args, TTL: s.TTL, Timeout: s.Timeout, DryRun: s.DryRun, Approval: s.Mode == entropy.RuleAsk})
+	attrs, err := json.Marshal(&entropy.ActionSpec{Command: s.Command, Args: s.Args,
+		TTL: s.TTL, Timeout: s.Timeout, DryRun: s.DryRun, Approval: s.Mode == entropy.RuleAsk})
 	if err != nil {
 		return entropy.ActionRequest{}, fmt.Errorf("encode the action of suggestion %s: %w", s.ID, err)
 	}
@@ -150,7 +151,8 @@ func (e *Engine) recallAnswer(ev *entropy.Event) {
 }
 
 func (e *Engine) answer(typ string, s *entropy.Suggestion, by, message string, t time.Time) Order {
-	o := Order{Event: event(digest("ans-", typ, s.ID), typ, s.Entity, s.CorrelationID, s.ID, t, map[string]string{"rule": s.Rule}, answer{s.ID, t.UTC(), by, message})}
+	o := Order{Event: event(digest("ans-", typ, s.ID), typ, s.Entity, s.CorrelationID,
+		s.ID, t, map[string]string{"rule": s.Rule}, answer{s.ID, t.UTC(), by, message})}
 	e.Recall(&o.Event)
 	return o
 }

@@ -68,7 +68,8 @@ func analyze(o *live.Offline, events iter.Seq[entropy.Event]) {
 // Event returns an event in the envelope, of a step of an entity, and of a case where there is one.
 func Event(entity, step, id string, at time.Time, attrs any) entropy.Event {
 	b, _ := json.Marshal(attrs) // a map of numbers
-	return entropy.Event{ID: entropy.NewID(), TS: at, Type: "trial", EntityID: entity, CorrelationID: id, Source: entropy.Source{System: "trial"}, Tags: map[string]string{"step": step}, Attrs: b}
+	return entropy.Event{ID: entropy.NewID(), TS: at, Type: "trial", EntityID: entity, CorrelationID: id,
+		Source: entropy.Source{System: "trial"}, Tags: map[string]string{"step": step}, Attrs: b}
 }
 
 // ValueAlarms scores the alarms about series of numbers by the rules of NAB: a row

@@ -77,7 +77,8 @@ type run struct {
 
 // Run measures the analyzer, at the setting that ships, on one stream.
 func Run(seed uint64, sigma float64) Result {
-	r := &run{analyzer: analyzer.New(analyzer.Config{}), truth: map[string]string{}, doubled: map[string]int{}, missing: map[string]float64{}, late: map[string]bool{}}
+	r := &run{analyzer: analyzer.New(analyzer.Config{}), truth: map[string]string{},
+		doubled: map[string]int{}, missing: map[string]float64{}, late: map[string]bool{}}
 	r.result.Seed, r.result.Sigma = seed, sigma
 	for e := range Stream(seed, sigma).Events() {
 		if r.start.IsZero() {

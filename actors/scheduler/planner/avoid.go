@@ -184,7 +184,8 @@ func (x *explainer) withheld(n *node) bool {
 		x.add(code, resume, "worker %s has room but is quarantined for this tenant: %s; %s, and it returns by itself once repaired; "+
 			"resume it only after a repair, because that ends its remedies for all tenants", w.ID, r.Reason, trial)
 	case SlowWorker:
-		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s", w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
+		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s",
+			w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
 	default:
 		x.add(code, "", "it failed on worker %s and waits a limited time for another worker", w.ID)
 	}

@@ -152,7 +152,8 @@ func (p *Planner) spareEarmark(n *node, e entry) entry {
 func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
 	for _, h := range ended {
 		l := p.leases[h.JobID]
-		if l != nil && l.assignment == h.AssignmentID && l.assignment != "" && l.node.worker.ID == w && l.node.takesEarmarks() && len(l.others) == 0 && l.gpuAmount == 0 {
+		if l != nil && l.assignment == h.AssignmentID && l.assignment != "" &&
+			l.node.worker.ID == w && l.node.takesEarmarks() && len(l.others) == 0 && l.gpuAmount == 0 {
 			p.leaveWorker(l)
 		}
 	}

@@ -133,13 +133,15 @@ func (x *explainer) tooOld() {
 	withoutFiles.Artifacts = nil
 	old := slices.DeleteFunc(x.nodes(), func(n *node) bool { return !n.worker.Offers(&withoutFiles) || n.worker.Offers(&x.g.spec) })
 	if len(old) > 0 {
-		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker", human.Some(names(old), 3))
+		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker",
+			human.Some(names(old), 3))
 	}
 }
 
 // lackingFeatures explains the labels by which workers announce what their release supports.
 var lackingFeatures = map[string]string{
-	entropy.LabelTrees:   "no worker's release supports projects, large input directories, --setup or --input-from; upgrade a worker, and let its running jobs finish",
+	entropy.LabelTrees: "no worker's release supports projects, large input directories, --setup or --input-from; " +
+		"upgrade a worker, and let its running jobs finish",
 	entropy.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
 	entropy.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
 	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
@@ -200,7 +202,8 @@ func (x *explainer) tooLarge(which, name string, want entropy.Amount, matching [
 	case most == 0:
 		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit requests %s %s, but no matching worker has any", which, name, want)
 	default:
-		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit requests %s %s, but the largest worker has only %s (%s)", which, name, want, most, who)
+		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(),
+			"%sit requests %s %s, but the largest worker has only %s (%s)", which, name, want, most, who)
 	}
 }
 
@@ -216,10 +219,12 @@ func (x *explainer) excluded(all []*node) {
 		return
 	}
 	if x.g.spec.Needs()[0].Require[entropy.LabelBatch] != "" {
-		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
+		x.add(ExcludedByAll, "entropy workers",
+			"every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
 	}
-	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", human.Some(names, 3))
+	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()),
+		"every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", human.Some(names, 3))
 }
 
 // nobodyHere looks whether those that could run it take work at all.
@@ -265,17 +270,21 @@ func (x *explainer) policies() {
 		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
 	}
 	if q.policy.MaxRunning > 0 && q.running-q.loans.credit(x.g.name.level).jobs >= q.policy.MaxRunning {
-		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1), "its queue %s has reached its limit of %s running at once", name, human.Count(q.running, "job"))
+		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1),
+			"its queue %s has reached its limit of %s running at once", name, human.Count(q.running, "job"))
 	}
 	t, lent := x.g.tenant, x.g.tenant.loans.credit(x.g.name.level)
 	if most := t.policy.MaxRunning; most > 0 && t.running-lent.jobs >= most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, human.Count(t.running, "job"))
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1),
+			"its tenant %s has reached its limit of %s running at once", t.name, human.Count(t.running, "job"))
 	}
 	if most, need := t.policy.MaxSlots, x.g.fewest(); most > 0 && t.slots-lent.slots+need > most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need), "its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, human.Count(most, "slot"), need)
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need),
+			"its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, human.Count(most, "slot"), need)
 	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus),
+			"its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
 			t.name, t.gpus, most, x.g.gpus)
 	}
 	if most := t.policy.GPUHours; x.g.gpus > 0 && t.hours.spent(most, x.p.now) {
@@ -283,12 +292,14 @@ func (x *explainer) policies() {
 		for t.hours.spent(enough, x.p.now) {
 			enough *= 2
 		}
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, enough), "its tenant %s has used its weekly quota of %s GPU hours, which resets on %s",
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, enough),
+			"its tenant %s has used its weekly quota of %s GPU hours, which resets on %s",
 			t.name, most, x.p.origin.Add(time.Duration(x.p.nextWeek*float64(time.Second))).UTC().Round(time.Second).Format("Monday 2006-01-02 15:04 MST"))
 	}
 	for i, g := range x.p.policy.Gates {
 		if x.p.closes(i, x.g.priority, x.g.fewest(), x.g.name.level) {
-			x.add(GateClosed, "entropy policy set --gate none", "%d of the %d slots are reserved for jobs submitted with priority %d or higher, and the others are in use; its priority is %d",
+			x.add(GateClosed, "entropy policy set --gate none",
+				"%d of the %d slots are reserved for jobs submitted with priority %d or higher, and the others are in use; its priority is %d",
 				g.Slots, x.p.slots, g.Priority, x.g.priority)
 		}
 	}
@@ -303,7 +314,8 @@ func (x *explainer) key() {
 	case k.array && k.full():
 		x.add(ArrayLimit, "", "its array runs at most %s at a time and has reached that limit", human.Count(k.most, "member"))
 	case k.array:
-		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s is ahead of it", human.Count(k.most, "member"), l.head.id())
+		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s is ahead of it",
+			human.Count(k.most, "member"), l.head.id())
 	case k.full():
 		holder := slices.Min(slices.Collect(maps.Keys(k.holders)))
 		x.add(KeyHeld, "entropy explain "+string(holder), "only one job with the concurrency key %s runs at a time, and %s is running", k.name, holder)
@@ -415,7 +427,8 @@ func (x *explainer) turn() {
 	case ahead > 0:
 		x.add(Turn, x.prioritize(), "it is queued behind %s of its tenant (older or of higher priority)%s", human.Count(ahead, "job"), tenants)
 	case tenants != "":
-		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is first in line for its tenant%s", tenants)
+		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)),
+			"it is first in line for its tenant%s", tenants)
 	default:
 		x.add(Unclaimed, "", "nothing is blocking it: there is capacity on %s, and it starts when that worker next requests work", human.Some(names(x.here), 3))
 	}

@@ -52,7 +52,8 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 	case n.which() == "":
 		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs, but the most that any worker offers to one job is %s (%s)", which, n.gpu, most, who)
 	case most == 0:
-		x.add(NoGPU, "entropy workers --gpus", "%sit requests a GPU like %s, but no matching worker has one; available: %s", which, n.which(), human.Some(slices.Sorted(maps.Keys(there)), 3))
+		x.add(NoGPU, "entropy workers --gpus", "%sit requests a GPU like %s, but no matching worker has one; available: %s",
+			which, n.which(), human.Some(slices.Sorted(maps.Keys(there)), 3))
 	default:
 		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs like %s, but the most that any worker has is %s (%s)", which, n.gpu, n.which(), most, who)
 	}

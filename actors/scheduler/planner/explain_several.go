@@ -50,7 +50,8 @@ func (x *explainer) tooFew() bool {
 	case fit >= n.Fewest():
 		return false
 	case n.Share || len(n.Members) > 0:
-		x.add(TooFewHosts, fix, "it needs capacity for %s at once, but even if all workers were idle, member %d would not fit", human.Count(n.Fewest(), "member"), fit)
+		x.add(TooFewHosts, fix, "it needs capacity for %s at once, but even if all workers were idle, member %d would not fit",
+			human.Count(n.Fewest(), "member"), fit)
 	default:
 		x.add(TooFewHosts, fix, "it needs %s at once, but only %s could run one of its members", human.Count(n.Fewest(), "host"), human.Count(len(x.able), "worker"))
 	}

@@ -73,7 +73,8 @@ func (n *groupName) compare(o *groupName) int {
 	c := cmp.Or(cmp.Compare(n.handler, o.handler), cmp.Compare(n.image, o.image), cmp.Compare(n.needs, o.needs), cmp.Compare(n.queue, o.queue),
 		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude, n.level.order()-o.level.order(), cmp.Compare(n.retry, o.retry))
 	return cmp.Or(c, cmp.Compare(strconv.FormatBool(n.preemptible), strconv.FormatBool(o.preemptible)),
-		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)), cmp.Compare(strconv.FormatBool(n.fragile), strconv.FormatBool(o.fragile)),
+		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)),
+		cmp.Compare(strconv.FormatBool(n.fragile), strconv.FormatBool(o.fragile)),
 		cmp.Compare(strconv.FormatBool(n.earmarked), strconv.FormatBool(o.earmarked)))
 }
 
@@ -90,12 +91,14 @@ func nameOf(j *entropy.Job) groupName {
 // needsOf returns equal text for jobs that can run on the same workers.
 func needsOf(j *entropy.Job) string {
 	s := &j.Spec
-	if len(s.AnyOf) == 0 && len(s.Resources) == 0 && len(j.Excluded) == 0 && s.GPU == "" && s.GPUMemory == 0 && s.Nodes == nil { // most jobs: no formatting by reflection
+	// most jobs: no formatting by reflection
+	if len(s.AnyOf) == 0 && len(s.Resources) == 0 && len(j.Excluded) == 0 && s.GPU == "" && s.GPUMemory == 0 && s.Nodes == nil {
 		return s.RequireKey()
 	}
 	var alternatives strings.Builder
 	for _, n := range s.Needs() {
-		alternatives.WriteString((&entropy.JobSpec{Require: n.Require}).RequireKey() + "\x02" + n.Resources.String() + "\x02" + n.GPU + "\x02" + n.GPUMemory.String() + "\x01")
+		alternatives.WriteString((&entropy.JobSpec{Require: n.Require}).RequireKey() + "\x02" +
+			n.Resources.String() + "\x02" + n.GPU + "\x02" + n.GPUMemory.String() + "\x01")
 	}
 	if n := s.Nodes; n != nil {
 		fmt.Fprint(&alternatives, "\x03", *n)
@@ -113,7 +116,8 @@ func (p *Planner) group(j *entropy.Job) *group {
 		return g
 	}
 	spec := j.Spec.Demand()
-	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()), spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
+	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()),
+		spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
 	g.spec.Queue, g.jobs.index, g.failedOn = j.QueueName(), &p.queued, j.FailedOn()
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)

@@ -57,7 +57,8 @@ func (p *Planner) Uses(now time.Time) map[string]entropy.TenantUse {
 	p.tick(now)
 	uses := make(map[string]entropy.TenantUse, len(p.order))
 	for _, t := range p.order {
-		uses[t.name] = entropy.TenantUse{Running: t.running, Slots: t.slots, GPUs: t.gpus, GPUHours: entropy.Amount(max(t.hours.at(p.now), 0) / 3600 * float64(entropy.Unit))}
+		uses[t.name] = entropy.TenantUse{Running: t.running, Slots: t.slots, GPUs: t.gpus,
+			GPUHours: entropy.Amount(max(t.hours.at(p.now), 0) / 3600 * float64(entropy.Unit))}
 	}
 	return uses
 }

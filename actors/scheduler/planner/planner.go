@@ -308,7 +308,8 @@ func (p *Planner) leaseOf(j *entropy.Job, rank int, m *entropy.JobMember) *lease
 	}
 	spec := &j.Spec
 	nd := p.need(entropy.Need{Resources: m.Resources})
-	return &lease{job: j.ID, rank: rank, assignment: j.Lease.AssignmentID, version: j.Version, node: n, tenant: p.tenant(j.TenantName()), queue: p.queue(j.QueueName()),
+	return &lease{job: j.ID, rank: rank, assignment: j.Lease.AssignmentID, version: j.Version,
+		node: n, tenant: p.tenant(j.TenantName()), queue: p.queue(j.QueueName()),
 		work: workOf(spec), key: limitOf(spec), priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
 		units: p.units(&nd), since: j.Lease.GrantedAt, runTimeout: spec.RunTimeout.D(), amounts: nd.amounts, gpus: m.GPUs,
 		gpuAmount: m.Resources[entropy.ResourceGPU], level: p.levelOf(j)}

@@ -113,7 +113,8 @@ func (p *Planner) fitsNow(g *group) bool {
 		nodes = p.nodes
 	}
 	for _, n := range nodes {
-		if (n.reserved == nil || n.reserved.group != g && n.escapes(g)) && n.worker.Schedulable() && n.able.has(g.index) && n.seenBy(g).fits(g.needs) >= 0 && !p.withholds(n, g, p.time()) {
+		if (n.reserved == nil || n.reserved.group != g && n.escapes(g)) && n.worker.Schedulable() &&
+			n.able.has(g.index) && n.seenBy(g).fits(g.needs) >= 0 && !p.withholds(n, g, p.time()) {
 			return true
 		}
 	}

@@ -35,7 +35,8 @@ type Backfill struct {
 // Planned returns a policy of that kind.
 func Planned(b Backfill) Policy {
 	return func(time.Time) sim.Planner {
-		return &planned{Backfill: b, policy: &entropy.Policy{}, index: map[entropy.WorkerID]int{}, queued: map[entropy.JobID]*block{}, run: map[entropy.JobID]*block{}, used: map[string]float64{}}
+		return &planned{Backfill: b, policy: &entropy.Policy{}, index: map[entropy.WorkerID]int{},
+			queued: map[entropy.JobID]*block{}, run: map[entropy.JobID]*block{}, used: map[string]float64{}}
 	}
 }
 
@@ -142,7 +143,8 @@ func (p *planned) Sync(j *entropy.Job, now time.Time) {
 	}
 	r := j.Spec.Resources
 	p.seq++
-	b = &block{id: j.ID, tenant: j.Spec.Tenant, resources: r, need: space{1, r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}, length: 7 * 24 * time.Hour,
+	b = &block{id: j.ID, tenant: j.Spec.Tenant, resources: r,
+		need: space{1, r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}, length: 7 * 24 * time.Hour,
 		arrived: j.CreatedAt, seq: p.seq}
 	if d := j.Spec.RunTimeout.D(); d > 0 {
 		b.length = d

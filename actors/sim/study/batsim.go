@@ -17,7 +17,8 @@ import (
 // fleet; each job takes those of the lowest numbers that are free on its worker.
 func WriteBatsim(w io.Writer, jobs Workload, results []Result, cfg Config) error {
 	out := csv.NewWriter(w)
-	err := out.Write([]string{"job_id", "workload_name", "submission_time", "requested_number_of_resources", "requested_time", "success", "starting_time", "execution_time",
+	err := out.Write([]string{"job_id", "workload_name", "submission_time", "requested_number_of_resources",
+		"requested_time", "success", "starting_time", "execution_time",
 		"finish_time", "waiting_time", "turnaround_time", "stretch", "allocated_resources"})
 	if err != nil {
 		return err

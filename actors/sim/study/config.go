@@ -75,7 +75,8 @@ func (c *Config) validate() error {
 		}
 	}
 	if !(c.Fail >= 0 && c.Fail < 1) || c.Grace < 0 || c.Notice < 0 || c.Checkpoint < 0 || c.CheckpointCost < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "a share of %v that fails, a grace of %s, a notice of %s, a checkpoint every %s", c.Fail, c.Grace, c.Notice, c.Checkpoint)
+		return entropy.Errorf(entropy.CodeInvalid, "a share of %v that fails, a grace of %s, a notice of %s, a checkpoint every %s",
+			c.Fail, c.Grace, c.Notice, c.Checkpoint)
 	}
 	if c.Planner == nil {
 		p, err := PolicyByName(c.Policy)
@@ -95,7 +96,8 @@ func Fleet(workers []entropy.WorkerInfo) (fleet []Kind) {
 			continue
 		}
 		r := w.Resources
-		fleet = append(fleet, Kind{Count: 1, Name: string(w.ID), Slots: w.Capacity(), CPUs: r[entropy.ResourceCPU], GPUs: r[entropy.ResourceGPU] / entropy.Unit * entropy.Unit, Memory: r[entropy.ResourceMemory]})
+		fleet = append(fleet, Kind{Count: 1, Name: string(w.ID), Slots: w.Capacity(), CPUs: r[entropy.ResourceCPU],
+			GPUs: r[entropy.ResourceGPU] / entropy.Unit * entropy.Unit, Memory: r[entropy.ResourceMemory]})
 	}
 	return fleet
 }

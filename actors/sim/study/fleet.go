@@ -40,7 +40,8 @@ func newCluster(c *Config) *cluster {
 		}
 	}
 	if c.Spread {
-		all := host{Kind: l.total, slots: l.total.Slots, cpus: l.total.CPUs, mem: l.total.Memory, gpus: slices.Repeat([]entropy.Amount{entropy.Unit}, int(l.total.GPUs/entropy.Unit))}
+		all := host{Kind: l.total, slots: l.total.Slots, cpus: l.total.CPUs, mem: l.total.Memory,
+			gpus: slices.Repeat([]entropy.Amount{entropy.Unit}, int(l.total.GPUs/entropy.Unit))}
 		l.hosts = []host{all}
 	}
 	for i := range l.hosts {

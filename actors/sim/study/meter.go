@@ -66,7 +66,8 @@ func (m *meter) sample(r *run) {
 		m.series[n-1].Queued = max(m.series[n-1].Queued, r.queued)
 		return
 	}
-	m.series = append(m.series, Sample{r.now, r.queued, m.used / m.size(&r.total), m.gpus / max(1, float64(r.total.GPUs)/float64(entropy.Unit)), m.up / m.size(&r.total)})
+	m.series = append(m.series, Sample{r.now, r.queued, m.used / m.size(&r.total),
+		m.gpus / max(1, float64(r.total.GPUs)/float64(entropy.Unit)), m.up / m.size(&r.total)})
 	if len(m.series) < most {
 		return
 	}

@@ -25,7 +25,8 @@ func Past(jobs []*entropy.Job, from time.Time) (Workload, []Result, Summary) {
 	var silence time.Duration
 	for i, j := range jobs {
 		r := j.Spec.Resources
-		w[i] = Job{ID: string(j.ID), Submit: j.CreatedAt.Sub(from), Estimate: j.Spec.RunTimeout.D(), CPUs: r[entropy.ResourceCPU], GPUs: r[entropy.ResourceGPU], Memory: r[entropy.ResourceMemory],
+		w[i] = Job{ID: string(j.ID), Submit: j.CreatedAt.Sub(from), Estimate: j.Spec.RunTimeout.D(),
+			CPUs: r[entropy.ResourceCPU], GPUs: r[entropy.ResourceGPU], Memory: r[entropy.ResourceMemory],
 			Priority: j.Spec.Priority, Tenant: j.Spec.Tenant, Queue: j.Spec.Queue}
 		if len(j.Spec.After) > 0 {
 			w[i].After = number[j.Spec.After[len(j.Spec.After)-1].Job]

@@ -28,7 +28,8 @@ func Plot(w io.Writer, runs []Summary) error {
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" font-size="12">`+"\n<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n",
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" font-size="12">`+
+		"\n<rect width=\"100%%\" height=\"100%%\" fill=\"#fff\"/>\n",
 		plotWidth, 2*(panel+top)+24)
 	unit, name := scale(end)
 	for p, title := range []string{"In use, share of the fleet", "Jobs that wait"} {
@@ -41,7 +42,8 @@ func Plot(w io.Writer, runs []Summary) error {
 			if p == 1 {
 				label = plain(value)
 			}
-			fmt.Fprintf(&b, `<path d="M%.0f %.1fH%.0f" stroke="#ddd"/><text x="%.0f" y="%.1f" text-anchor="end">%s</text>`+"\n", left, line, plotWidth-16, left-6, line+4, label)
+			fmt.Fprintf(&b, `<path d="M%.0f %.1fH%.0f" stroke="#ddd"/><text x="%.0f" y="%.1f" text-anchor="end">%s</text>`+"\n",
+				left, line, plotWidth-16, left-6, line+4, label)
 		}
 		for i := range runs {
 			fmt.Fprintf(&b, `<path fill="none" stroke="%s" stroke-width="1.5" d="%s"/>`+"\n", inks[i%len(inks)], path(runs[i].Series, end, y, most, p))
@@ -53,7 +55,8 @@ func Plot(w io.Writer, runs []Summary) error {
 		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" text-anchor="middle">%s%s</text>`+"\n", min(x, plotWidth-30), 2*(panel+top)+14, plain(at), name)
 	}
 	for i := range runs {
-		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" fill="%s" text-anchor="end" font-weight="bold">%s</text>`+"\n", plotWidth-16-float64(len(runs)-1-i)*110, top-8, inks[i%len(inks)], html.EscapeString(runs[i].Policy))
+		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" fill="%s" text-anchor="end" font-weight="bold">%s</text>`+"\n",
+			plotWidth-16-float64(len(runs)-1-i)*110, top-8, inks[i%len(inks)], html.EscapeString(runs[i].Policy))
 	}
 	b.WriteString("</svg>\n")
 	_, err := io.WriteString(w, b.String())

@@ -72,8 +72,9 @@ func byEstimate(_ *entropy.Policy, j *entropy.Job) float64 {
 func Ordered(strict bool, key func(p *entropy.Policy, j *entropy.Job) float64) Policy {
 	whole := sim.NewOrdered(strict, func(p *entropy.Policy, a, b *entropy.Job) int { return cmp.Compare(key(p, a), key(p, b)) })
 	return func(now time.Time) sim.Planner {
-		return &keyed{Planner: whole(now), fast: &ordered{strict: strict, key: key, policy: &entropy.Policy{}, classes: make(map[string]*class), queued: make(map[entropy.JobID]*entry),
-			nodes: make(map[entropy.WorkerID]*node), held: make(map[entropy.JobID]hold)}}
+		return &keyed{Planner: whole(now),
+			fast: &ordered{strict: strict, key: key, policy: &entropy.Policy{}, classes: make(map[string]*class), queued: make(map[entropy.JobID]*entry),
+				nodes: make(map[entropy.WorkerID]*node), held: make(map[entropy.JobID]hold)}}
 	}
 }
 

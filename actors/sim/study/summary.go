@@ -231,7 +231,8 @@ func seconds1(f func(s *Summary) time.Duration) func(s *Summary) float64 {
 var figures = []figure{
 	{"jobs", func(s *Summary) float64 { return float64(s.Jobs) }}, {"succeeded", func(s *Summary) float64 { return float64(s.Succeeded) }},
 	{"attempts", func(s *Summary) float64 { return float64(s.Attempts) }}, {"preemptions", func(s *Summary) float64 { return float64(s.Preemptions) }},
-	{"wait_mean", seconds1(func(s *Summary) time.Duration { return s.MeanWait })}, {"wait_median", seconds1(func(s *Summary) time.Duration { return s.MedianWait })},
+	{"wait_mean", seconds1(func(s *Summary) time.Duration { return s.MeanWait })},
+	{"wait_median", seconds1(func(s *Summary) time.Duration { return s.MedianWait })},
 	{"wait_p95", seconds1(func(s *Summary) time.Duration { return s.P95Wait })}, {"wait_max", seconds1(func(s *Summary) time.Duration { return s.MaxWait })},
 	{"slowdown_mean", func(s *Summary) float64 { return s.MeanSlowdown }}, {"slowdown_p95", func(s *Summary) float64 { return s.P95Slowdown }},
 	{"utilization", func(s *Summary) float64 { return s.Utilization }}, {"makespan", seconds1(func(s *Summary) time.Duration { return s.Makespan })},
@@ -240,7 +241,8 @@ var figures = []figure{
 	{"gpu_utilization", func(s *Summary) float64 { return s.GPUUtilization }}, {"wasted", func(s *Summary) float64 { return s.Wasted }},
 	{"available", func(s *Summary) float64 { return s.Available }}, {"fairness", func(s *Summary) float64 { return s.Fairness }},
 	{"struck", func(s *Summary) float64 { return float64(s.Struck) }}, {"recovery_mean", seconds1(func(s *Summary) time.Duration { return s.MeanRecovery })},
-	{"recovery_p95", seconds1(func(s *Summary) time.Duration { return s.P95Recovery })}, {"lost_seconds", seconds1(func(s *Summary) time.Duration { return s.LostTime })},
+	{"recovery_p95", seconds1(func(s *Summary) time.Duration { return s.P95Recovery })},
+	{"lost_seconds", seconds1(func(s *Summary) time.Duration { return s.LostTime })},
 }
 
 // Header and Row are the summary as CSV, for tables of many runs.

@@ -79,7 +79,8 @@ func ReadSWF(r io.Reader) (Trace, error) {
 		return t, fmt.Errorf("read trace: %w", err)
 	}
 	if t.Odd > len(rows) {
-		return t, entropy.Errorf(entropy.CodeInvalid, "%d of its lines are not in the Standard Workload Format: %s", t.Odd, t.First[0]).WithHint("a line has %d numbers", swfFields)
+		return t, entropy.Errorf(entropy.CodeInvalid, "%d of its lines are not in the Standard Workload Format: %s", t.Odd, t.First[0]).
+			WithHint("a line has %d numbers", swfFields)
 	}
 	slices.SortStableFunc(rows, func(a, b [swfFields]float64) int { return cmp.Compare(a[swfSubmit], b[swfSubmit]) })
 	numbers := make(map[int64]int) // number in the trace -> number here, from 1

@@ -49,7 +49,8 @@ func read(file string) (*Policy, error) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the allowlist: %v", err).WithHint("pass a readable file with --allow")
 	}
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok && (fi.Mode().Perm()&0o022 != 0 || st.Uid != 0 && int(st.Uid) != os.Geteuid()) {
-		return nil, entropy.Errorf(entropy.CodeForbidden, "%s is writable by users other than root and the worker's account", file).WithHint("make root or the worker's account its owner, and chmod 644 it")
+		return nil, entropy.Errorf(entropy.CodeForbidden, "%s is writable by users other than root and the worker's account", file).
+			WithHint("make root or the worker's account its owner, and chmod 644 it")
 	}
 	text, err := textfile.ReadFile(file, yamlfile.MaxSize)
 	if err != nil {
@@ -62,7 +63,8 @@ func read(file string) (*Policy, error) {
 	}
 	p := new(Policy)
 	if len(docs) != 1 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains %d YAML documents; it must contain exactly one", file, len(docs)).WithHint("see docs/security/allowlists.md for an example")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains %d YAML documents; it must contain exactly one", file, len(docs)).
+			WithHint("see docs/security/allowlists.md for an example")
 	}
 	if err := d.Read(docs[0], p, ""); err != nil {
 		return nil, err
@@ -120,7 +122,8 @@ func (f *File) Policy() (*Policy, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now, err := os.Stat(f.path)
-	if err == nil && f.seen != nil && os.SameFile(now, f.seen) && now.ModTime().Equal(f.seen.ModTime()) && now.Size() == f.seen.Size() && now.Mode() == f.seen.Mode() {
+	if err == nil && f.seen != nil && os.SameFile(now, f.seen) &&
+		now.ModTime().Equal(f.seen.ModTime()) && now.Size() == f.seen.Size() && now.Mode() == f.seen.Mode() {
 		return f.policy, f.err
 	}
 	f.seen = now

@@ -169,8 +169,10 @@ func (c *Command) differs(program string, content io.ReaderAt, args []string) st
 // interpreters run what their arguments, or files that these name, say: to allow one is to
 // allow everything.
 var interpreters = strings.Fields("ansible ansible-playbook ash awk bash busybox cargo chroot chrt cmake conda csh dash deno docker doas dotnet ed emacs env " +
-	"expect fish find flock gawk gdb git go gosu ionice java julia ksh ld ld-linux-aarch64.so ld-linux-x86-64.so less lua luajit make man matlab mawk more mpiexec mpiexec.hydra mpirun mysql nano " +
-	"ncat nerdctl nice node nohup npm npx nsenter numactl octave openssl orterun parallel perl php pip pkexec podman prterun psql python qemu R Rscript rsync ruby runuser screen script scp " +
+	"expect fish find flock gawk gdb git go gosu ionice java julia ksh ld ld-linux-aarch64.so " +
+	"ld-linux-x86-64.so less lua luajit make man matlab mawk more mpiexec mpiexec.hydra mpirun mysql nano " +
+	"ncat nerdctl nice node nohup npm npx nsenter numactl octave openssl orterun parallel perl php " +
+	"pip pkexec podman prterun psql python qemu R Rscript rsync ruby runuser screen script scp " +
 	"sed setarch setpriv setsid sftp sh socat sqlite ssh start-stop-daemon stdbuf strace su sudo systemd-run tar taskset tclsh time timeout tmux torchrun " +
 	"unshare uv vi vim vim.basic vim.tiny watch wget xargs zip zsh")
 

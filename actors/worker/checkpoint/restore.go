@@ -65,7 +65,8 @@ func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService,
 // localFault explains an error of this machine's file system.
 func localFault(err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the worker for the checkpoint").WithHint("free space on the worker, or wait for another worker")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the worker for the checkpoint").
+			WithHint("free space on the worker, or wait for another worker")
 	}
 	return fmt.Errorf("restore checkpoint: %w", err)
 }

@@ -160,7 +160,8 @@ func (s *Saver) next(ctx context.Context, remote entropy.CheckpointService, fina
 		s.waiting, s.waitingSince, s.complained = name, now, false
 	} else if !s.complained && now.Sub(s.waitingSince) > settleLimit {
 		s.complained = true
-		return "", s.refuse(ctx, remote, name, fmt.Sprintf("ready/%s is still being written, %s after it appeared: write it elsewhere and rename it into ready/ when it is done", name, settleLimit))
+		return "", s.refuse(ctx, remote, name,
+			fmt.Sprintf("ready/%s is still being written, %s after it appeared: write it elsewhere and rename it into ready/ when it is done", name, settleLimit))
 	}
 	return d.taken(), nil
 }
@@ -263,12 +264,14 @@ func (s *Saver) send(ctx context.Context, remote entropy.CheckpointService, p *p
 }
 
 func (s *Saver) put(ctx context.Context, remote entropy.CheckpointService, part entropy.CheckpointPart, b []byte) error {
-	return remote.PutCheckpointPart(ctx, entropy.CheckpointUpload{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, CheckpointPart: part}, bytes.NewReader(b))
+	return remote.PutCheckpointPart(ctx, entropy.CheckpointUpload{JobID: s.conf.JobID,
+		AssignmentID: s.conf.AssignmentID, CheckpointPart: part}, bytes.NewReader(b))
 }
 
 // commit makes the checkpoint the job's newest, and the base of the next. A seq
 // that was used for one whose answer was lost is passed over.
-func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService, m *entropy.CheckpointManifest, part entropy.CheckpointPart, sent int64) (missing []string, err error) {
+func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
+	m *entropy.CheckpointManifest, part entropy.CheckpointPart, sent int64) (missing []string, err error) {
 	if s.settings.Shards > 0 {
 		if missing, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{Manifest: part, Uploaded: sent}); err == nil && len(missing) == 0 {
 			s.buildOn(s.step, m)

@@ -122,7 +122,8 @@ func (r *Runtime) SetsUser() bool { return r.operator("--user", "-u") }
 func (r *Runtime) LetsGPUsIn() bool {
 	return r.operator("--gpus", "--runtime") || slices.ContainsFunc(r.Args, func(a string) bool {
 		name, value, _ := strings.Cut(a, "=")
-		return name == "--device" && (strings.Contains(value, "gpu") || strings.Contains(value, "/dri") || strings.Contains(value, "/kfd") || strings.Contains(value, "nvidia"))
+		return name == "--device" && (strings.Contains(value, "gpu") || strings.Contains(value, "/dri") ||
+			strings.Contains(value, "/kfd") || strings.Contains(value, "nvidia"))
 	})
 }
 
@@ -154,7 +155,8 @@ func set(environ []string, v Variable) []string {
 var clientPrefixes = []string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "LD_", "GLIBC_", "MALLOC_", "LC_", "LANG", "TERM", "COLUMNS",
 	"GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "GOCOVERDIR", "GORACE", "XDG_", "DBUS_", "NOTIFY_", "LISTEN_", "SSL_CERT", "SSH_A",
 	"HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "ALL_PROXY", "FTP_PROXY", "http_proxy", "https_proxy", "no_proxy", "all_proxy", "ftp_proxy",
-	"DOCKER", "BUILDAH", "BUILDKIT", "MOBY", "OTEL_", "PODMAN", "CONTAINER", "_CONTAINER", "REGISTRY", "STORAGE_", "NERDCTL", "CNI_", "NETAVARK", "CRUN_", "RUNC_", "_OCI"}
+	"DOCKER", "BUILDAH", "BUILDKIT", "MOBY", "OTEL_", "PODMAN", "CONTAINER", "_CONTAINER",
+	"REGISTRY", "STORAGE_", "NERDCTL", "CNI_", "NETAVARK", "CRUN_", "RUNC_", "_OCI"}
 
 // ForClient reports whether the client itself would obey a variable of the
 // container. Such a one is given on the command line, so that it reaches only

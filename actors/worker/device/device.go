@@ -121,8 +121,10 @@ func (f *Finder) hide(v *Inventory) {
 				d.hidden = !slices.ContainsFunc(visible, func(s string) bool { return d.named(strings.TrimSpace(s)) })
 			}
 		}
-		if order, _ := getenv("CUDA_DEVICE_ORDER"); vendor.name == NVIDIA && order != "PCI_BUS_ID" && v.mixed() && strings.ContainsAny(value[:min(1, len(value))], "0123456789") {
-			v.doubt = "CUDA_VISIBLE_DEVICES=" + value + " selects GPUs of different models by index; the worker uses nvidia-smi's order, which CUDA follows only with CUDA_DEVICE_ORDER=PCI_BUS_ID"
+		if order, _ := getenv("CUDA_DEVICE_ORDER"); vendor.name == NVIDIA && order != "PCI_BUS_ID" &&
+			v.mixed() && strings.ContainsAny(value[:min(1, len(value))], "0123456789") {
+			v.doubt = "CUDA_VISIBLE_DEVICES=" + value +
+				" selects GPUs of different models by index; the worker uses nvidia-smi's order, which CUDA follows only with CUDA_DEVICE_ORDER=PCI_BUS_ID"
 		}
 	}
 }

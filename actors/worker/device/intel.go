@@ -18,7 +18,8 @@ func (f *Finder) intel() (list []Device) {
 		}
 		d := Device{bus: f.slot(card)}
 		d.Device = entropy.Device{Vendor: Intel, Model: f.pciName("8086", f.read(card, "device/device"))}
-		for _, file := range []string{"lmem_total_bytes", "device/tile0/physical_vram_size_bytes", "device/tile0/memory/physical_vram_size_bytes", "device/memory_info/vram_total"} {
+		for _, file := range []string{"lmem_total_bytes", "device/tile0/physical_vram_size_bytes",
+			"device/tile0/memory/physical_vram_size_bytes", "device/memory_info/vram_total"} {
 			d.Memory = max(d.Memory, number(f.read(card, file)))
 		}
 		if nodes := f.glob(card + "/device/drm/renderD*"); len(nodes) > 0 {

@@ -168,7 +168,8 @@ func numberOr(number uint64, id entropy.JobID) string {
 }
 
 // mpiWithoutSlurm keeps mpirun from using Slurm's libraries and daemons when it sees the SLURM_ variables.
-var mpiWithoutSlurm = []variable{{"OMPI_MCA_ras", "^slurm"}, {"OMPI_MCA_plm", "^slurm"}, {"PRTE_MCA_ras", "^slurm"}, {"PRTE_MCA_plm", "^slurm"}, {"HYDRA_RMK", "user"}}
+var mpiWithoutSlurm = []variable{{"OMPI_MCA_ras", "^slurm"}, {"OMPI_MCA_plm", "^slurm"},
+	{"PRTE_MCA_ras", "^slurm"}, {"PRTE_MCA_plm", "^slurm"}, {"HYDRA_RMK", "user"}}
 
 // writeLocalHostFiles tells mpirun how many tasks a batch job with one node has.
 func (r *run) writeLocalHostFiles() error {
@@ -303,7 +304,8 @@ func (r *run) endBatch(c *entropy.Completion) {
 	if requeued {
 		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonPreempt, "it was requeued with scontrol"
 	}
-	if why := map[entropy.Reason]string{entropy.ReasonTimeout: " DUE TO TIME LIMIT", entropy.ReasonPreempt: " DUE TO JOB REQUEUE", entropy.ReasonCancel: ""}; c.Reason != "" {
+	if why := map[entropy.Reason]string{entropy.ReasonTimeout: " DUE TO TIME LIMIT",
+		entropy.ReasonPreempt: " DUE TO JOB REQUEUE", entropy.ReasonCancel: ""}; c.Reason != "" {
 		if due, stopped := why[c.Reason]; stopped {
 			v := r.batch.variables
 			r.batch.files.say(fmt.Sprintf("slurmstepd: error: *** JOB %s ON %s CANCELLED AT %s%s ***\n", //nolint:misspell // as Slurm has it

@@ -47,7 +47,8 @@ func Dial(ctx context.Context, state string) (*Client, error) {
 	}
 	if c.hello.Protocol != protocolVersion {
 		conn.Close()
-		return nil, entropy.Errorf(entropy.CodeConflict, "the running supervisor (pid %d) uses protocol %d, but this release uses protocol %d", c.hello.PID, c.hello.Protocol, protocolVersion).
+		return nil, entropy.Errorf(entropy.CodeConflict, "the running supervisor (pid %d) uses protocol %d, but this release uses protocol %d",
+			c.hello.PID, c.hello.Protocol, protocolVersion).
 			WithHint("let its jobs finish under the release that started it, then start this release")
 	}
 	return c, nil

@@ -52,7 +52,8 @@ func (r *run) collect(x *spool.Exit) {
 	} else if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped, r.unwanted, "it was stopped while its artifacts were being collected"
+		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped,
+			r.unwanted, "it was stopped while its artifacts were being collected"
 	}
 }
 

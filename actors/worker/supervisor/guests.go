@@ -149,7 +149,8 @@ func (r *run) launching() (env []string) {
 	}
 	start := r.temp + "/" + startFile
 	means := map[string]string{"RSH": "/bin/sh " + start, // whose first word has to be there on all hosts
-		"PROGRAM": start, "ADDRESSES": r.temp + "/" + mpichHosts, "HOSTS": r.temp + "/" + mpiHosts, "NET": network(a.Places), "MOST": strconv.Itoa(entropy.MaxMembers)}
+		"PROGRAM": start, "ADDRESSES": r.temp + "/" + mpichHosts, "HOSTS": r.temp + "/" + mpiHosts,
+		"NET": network(a.Places), "MOST": strconv.Itoa(entropy.MaxMembers)}
 	list := append([]variable{{envStart, start}}, launchers...)
 	if r.item.As.UID == 0 && os.Geteuid() == 0 { // mpirun refuses to run as root, which is its worker's decision
 		list = append(list, variable{"OMPI_ALLOW_RUN_AS_ROOT", "1"}, variable{"OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1"})

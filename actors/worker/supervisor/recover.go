@@ -84,7 +84,8 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 	}
 	guilty := e.suspects.blame(left, time.Now(), true)
 	for _, s := range left {
-		e.log.Warn("an assignment lost its supervisor; its processes were killed", slog.String("assignment_id", string(s.AssignmentID)), slog.Bool("blamed", s.JobID == guilty))
+		e.log.Warn("an assignment lost its supervisor; its processes were killed",
+			slog.String("assignment_id", string(s.AssignmentID)), slog.Bool("blamed", s.JobID == guilty))
 		x := spool.Exit{Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
 			Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract, StartedAt: s.At, FinishedAt: time.Now().UTC()}}
 		c := &x.Completion

@@ -40,11 +40,11 @@ type run struct {
 	builder *run      // runs its setup; guarded by mu
 
 	mu     sync.Mutex
-	tree   *tree      // nil before the process exists
-	box    *box       // nil: it runs in no container
+	tree   *tree     // nil before the process exists
+	box    *box      // nil: it runs in no container
 	house  *launcher // nil: the supervisor is its parent
-	ended  bool       // the leader has ended: its outcome is settled
-	over   bool       // its slot is another's: what is in it is no business of this run
+	ended  bool      // the leader has ended: its outcome is settled
+	over   bool      // its slot is another's: what is in it is no business of this run
 	reason entropy.Reason
 	killed bool
 
@@ -278,7 +278,8 @@ func (r *run) spawn(b *slot) error {
 		return r.item.As.Do(func() error { return r.denied(notRun(p.path, attr.Dir, err)) })
 	}
 	r.console.started()
-	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
+	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid,
+		began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
 	if b.cgroup == nil {
 		r.rememberProcess(pid)
 	}

@@ -82,7 +82,8 @@ func (r *run) exit() {
 		return
 	}
 	if err := r.dir.TakeBack(); err != nil && !errors.Is(err, unix.ENOENT) {
-		r.e.log.Error("cannot revoke an account's access to a job's directory; the account will not be reused", "error", err, "assignment_id", r.item.Assignment.AssignmentID)
+		r.e.log.Error("cannot revoke an account's access to a job's directory; the account will not be reused",
+			"error", err, "assignment_id", r.item.Assignment.AssignmentID)
 		return
 	}
 	if as.Own {

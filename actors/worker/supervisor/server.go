@@ -144,7 +144,9 @@ func (s *server) talk(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Batch: true, Processes: true, Ends: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true,
+			Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Batch: true, Processes: true,
+			Ends: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)

@@ -74,7 +74,8 @@ func (r *run) flushLog(log *workspace.Log) {
 	if log.Flush() == nil || r.filledDisk() {
 		return
 	}
-	r.e.log.Warn("the worker is out of a resource; the job's output waits in memory", slog.String("job_id", string(r.item.Assignment.JobID)), slog.Any("error", log.Flush()))
+	r.e.log.Warn("the worker is out of a resource; the job's output waits in memory",
+		slog.String("job_id", string(r.item.Assignment.JobID)), slog.Any("error", log.Flush()))
 	ctx, cancel := context.WithTimeout(context.Background(), r.e.patience)
 	defer cancel()
 	r.interruptible(cancel)

@@ -120,7 +120,8 @@ func (r *Root) leave() {
 	for _, dir := range []string{r.path, r.temps.dir, r.emptyInputs(), filepath.Join(r.shared, "overlay")} {
 		_ = unix.Rmdir(dir)
 	}
-	if list, err := os.ReadDir(r.shared); err == nil && !slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() != ownerFile && e.Name() != programFile }) {
+	if list, err := os.ReadDir(r.shared); err == nil &&
+		!slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() != ownerFile && e.Name() != programFile }) {
 		_ = os.RemoveAll(r.shared) // it is made again when it is needed
 	}
 }

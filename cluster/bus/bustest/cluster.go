@@ -81,7 +81,8 @@ func Start(tb testing.TB, accounts ...Account) *Cluster {
 	var routes []string
 	ports := freePorts(tb, 2*size)
 	for i := range size {
-		s := setup{Name: fmt.Sprintf("n%d", i), Dir: filepath.Join(dir, fmt.Sprintf("n%d", i)), Port: ports[2*i], ClusterPort: ports[2*i+1], Cert: cert, Key: key, Users: users}
+		s := setup{Name: fmt.Sprintf("n%d", i), Dir: filepath.Join(dir, fmt.Sprintf("n%d", i)),
+			Port: ports[2*i], ClusterPort: ports[2*i+1], Cert: cert, Key: key, Users: users}
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", s.ClusterPort))
 		c.nodes = append(c.nodes, &node{setup: s})
 	}

@@ -43,9 +43,10 @@ type Server struct {
 // may carry out, and makes the streams.
 func startServer(tb testing.TB, conf Config) *Server {
 	tb.Helper()
-	s := &Server{tb: tb, ackWait: cmp.Or(conf.AckWait, 30*time.Second), opts: server.Options{ServerName: "executortest", Host: "127.0.0.1", Port: server.RANDOM_PORT,
-		NoSigs: true, NoLog: true, JetStream: true, StoreDir: tb.TempDir(), JetStreamMaxStore: 1 << 30, JetStreamMaxMemory: 64 << 20,
-		DisableJetStreamBanner: true}}
+	s := &Server{tb: tb, ackWait: cmp.Or(conf.AckWait, 30*time.Second),
+		opts: server.Options{ServerName: "executortest", Host: "127.0.0.1", Port: server.RANDOM_PORT,
+			NoSigs: true, NoLog: true, JetStream: true, StoreDir: tb.TempDir(), JetStreamMaxStore: 1 << 30, JetStreamMaxMemory: 64 << 20,
+			DisableJetStreamBanner: true}}
 	s.opts.Users = []*server.User{{Username: "control", Password: Password("control")}}
 	for name, commands := range conf.Executors {
 		s.opts.Users = append(s.opts.Users, &server.User{Username: name, Password: Password(name), Permissions: Permissions(name, commands...)})

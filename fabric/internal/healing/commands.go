@@ -28,7 +28,8 @@ func (h *Healer) Register(to executor.Registry) {
 	handle(entropy.CommandQuarantineForTenant, h.restrict(entropy.RestrictQuarantined),
 		builtin.Args("keeps a tenant's jobs from a failing worker until it passes a trial", worker, tenant))
 	handle(entropy.CommandMarkSlow, h.restrict(entropy.RestrictSlow), builtin.Args("keeps the last jobs of a tenant's batches from a slow worker", worker, tenant))
-	handle(entropy.CommandRestartStuck, h.restart, builtin.Args("stops a stuck attempt and queues its job again, if its owner allowed that", "job_id* string", "assignment_id* string"))
+	handle(entropy.CommandRestartStuck, h.restart,
+		builtin.Args("stops a stuck attempt and queues its job again, if its owner allowed that", "job_id* string", "assignment_id* string"))
 }
 
 func (h *Healer) restrict(kind entropy.RestrictionKind) executor.Handler {
@@ -63,7 +64,8 @@ func (h *Healer) restrict(kind entropy.RestrictionKind) executor.Handler {
 			return nil, err
 		}
 		h.count(t)
-		h.conf.Logger.Warn("a worker was restricted", "worker", w.ID, "tenant", r.Tenant, "restriction", kind, "why", r.Reason, "trial_in", r.Pause, "action", t.ActionID())
+		h.conf.Logger.Warn("a worker was restricted", "worker", w.ID, "tenant", r.Tenant,
+			"restriction", kind, "why", r.Reason, "trial_in", r.Pause, "action", t.ActionID())
 		return map[string]any{"worker_id": w.ID, "restriction": r}, nil
 	}
 }

@@ -183,7 +183,8 @@ func (h *Healer) recall(ctx context.Context) {
 }
 
 func (h *Healer) learn(ctx context.Context, w peers.Work) {
-	page, err := h.journal.Jobs(ctx, entropy.JobFilter{States: []entropy.State{entropy.Succeeded}, Tenant: w.Tenant, Name: w.Name, Array: w.Array, Limit: peers.MaxRuns})
+	page, err := h.journal.Jobs(ctx,
+		entropy.JobFilter{States: []entropy.State{entropy.Succeeded}, Tenant: w.Tenant, Name: w.Name, Array: w.Array, Limit: peers.MaxRuns})
 	if err != nil && ctx.Err() == nil {
 		h.conf.Logger.Warn("cannot read the earlier runs of a job", "name", w.Name, "error", err)
 	}

@@ -64,7 +64,8 @@ type stint struct {
 // New returns a keeper that follows the journal, and shows what it ran once [Keeper.Load]
 // has told it what was before.
 func New(now func() time.Time) *Keeper {
-	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond), whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
+	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond),
+		whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
 		torn: map[entropy.JobID]*stint{}}
 }
 
@@ -181,7 +182,8 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 		w.lanes = append(w.lanes, nil)
 	}
 	k.last++
-	s := &stint{worker: a.WorkerID, start: *a.StartedAt, Stint: entropy.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
+	s := &stint{worker: a.WorkerID, start: *a.StartedAt,
+		Stint: entropy.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
 	if t := k.torn[j.ID]; t != nil {
 		s.After = t.ID
 		delete(k.torn, j.ID)
@@ -237,7 +239,8 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 
 // alike reports whether two stints of a lane are drawn as one.
 func alike(p, s *stint) bool {
-	return p.Tenant == s.Tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 && s.To.Sub(s.From) < brief && p.To.Sub(p.start) < brief && s.From.Sub(*p.To) < brief
+	return p.Tenant == s.Tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 &&
+		s.To.Sub(s.From) < brief && p.To.Sub(p.start) < brief && s.From.Sub(*p.To) < brief
 }
 
 func (k *Keeper) of(id entropy.WorkerID) *worker {

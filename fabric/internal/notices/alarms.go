@@ -130,7 +130,8 @@ func subject(e *entropy.Event) string { return strings.Replace(e.EntityID, ":", 
 
 // peerAlarm returns an alarm of the peer comparison without its text. Its cause stays the same when it is raised again.
 func peerAlarm(e *entropy.Event, kind string) *alarm {
-	a := &alarm{kind: kind, cause: e.CorrelationID + e.Tags["channel"] + e.Tags["assignment"], tenant: e.Tags["tenant"], fields: map[string]any{"worker": e.Tags["worker"]}}
+	a := &alarm{kind: kind, cause: e.CorrelationID + e.Tags["channel"] + e.Tags["assignment"],
+		tenant: e.Tags["tenant"], fields: map[string]any{"worker": e.Tags["worker"]}}
 	if of, id := entropy.SplitEntity(e.EntityID); of == entropy.KindJob {
 		a.fields["job_id"] = id
 	}
@@ -206,7 +207,8 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm) error {
 		}
 		if now := time.Now(); a.after == "" && !n.admit(name+"\x00"+a.budget(), now) {
 			m.cause = name + "\x00limit " + a.budget() + now.UTC().Truncate(time.Hour).String()
-			m.args["text"] = fmt.Sprintf("More than %d alarms about %s were raised within an hour; further ones are not sent. See entropy status and entropy surprise.", alarmsPerHour, a.budget())
+			m.args["text"] = fmt.Sprintf(
+				"More than %d alarms about %s were raised within an hour; further ones are not sent. See entropy status and entropy surprise.", alarmsPerHour, a.budget())
 			m.args["fields"] = map[string]any{"kind": "limit"}
 		}
 		if err := n.request(ctx, m); err != nil {

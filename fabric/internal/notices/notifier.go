@@ -94,8 +94,10 @@ func (n *Notifier) Register(to executor.Registry) {
 	if n.sender == nil {
 		return
 	}
-	to.Handle(CommandJob, n.sendJob, executor.DryRun(), executor.Repeatable(), builtin.Args("reports a job or array that has ended to the target that it names", "job_id* string"))
-	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(), builtin.Args("sends an alarm to a target", "to* string the target", "text* string", "fields object for a webhook"))
+	to.Handle(CommandJob, n.sendJob, executor.DryRun(), executor.Repeatable(),
+		builtin.Args("reports a job or array that has ended to the target that it names", "job_id* string"))
+	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(),
+		builtin.Args("sends an alarm to a target", "to* string the target", "text* string", "fields object for a webhook"))
 }
 
 // Check returns CodeInvalid unless a spec names a target that its tenant may use, or an e-mail
@@ -157,7 +159,8 @@ func (n *Notifier) Run(ctx context.Context) {
 }
 
 // A message is tried for about eight hours, and waits a day for its turn.
-var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 120, Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
+var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 120,
+	Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
 
 // message is the request for one message.
 type message struct {

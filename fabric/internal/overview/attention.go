@@ -48,13 +48,15 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entrop
 	for _, source := range []struct {
 		name  string
 		check func(context.Context) error
-	}{{"workers", s.workers}, {"approvals", s.approvals}, {"lost jobs", s.stuck}, {"waiting jobs", s.never}, {"failed jobs", s.failures}, {"anomalies", s.anomalies}} {
+	}{{"workers", s.workers}, {"approvals", s.approvals}, {"lost jobs", s.stuck},
+		{"waiting jobs", s.never}, {"failed jobs", s.failures}, {"anomalies", s.anomalies}} {
 		if err := source.check(ctx); err != nil {
 			s.Unchecked = append(s.Unchecked, "cannot check "+source.name+": "+entropy.AsError(err).Message)
 		}
 	}
 	if n := status.DeadLetters; n > 0 && s.tenant == "" {
-		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n, Title: human.Count(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
+		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n,
+			Title: human.Count(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
 	}
 	return s.Attention
 }
@@ -148,7 +150,8 @@ func (s *survey) anomalies(ctx context.Context) error {
 		case g.Open && i >= maxOfKind:
 			s.Omitted++
 		case g.Open:
-			s.add(entropy.Concern{Kind: entropy.ConcernAnomaly, Key: "anomaly:" + g.EntityID + "/" + g.Step, Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
+			s.add(entropy.Concern{Kind: entropy.ConcernAnomaly, Key: "anomaly:" + g.EntityID + "/" + g.Step,
+				Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
 				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: cmp.Or(append(slices.Clone(g.Why), g.Channel)...)})
 		}
 	}

@@ -119,7 +119,8 @@ func (s *survey) listNever(ctx context.Context, reasons []entropy.Waiting) error
 }
 
 func (s *survey) addNever(j *entropy.Job, n int64, why string) {
-	c := entropy.Concern{Kind: entropy.ConcernNever, Key: "never:" + string(j.ID), Job: j.Summary(), Count: n, At: &j.CreatedAt, Title: jobTitle(j) + " can never run", Detail: why}
+	c := entropy.Concern{Kind: entropy.ConcernNever, Key: "never:" + string(j.ID), Job: j.Summary(),
+		Count: n, At: &j.CreatedAt, Title: jobTitle(j) + " can never run", Detail: why}
 	if n > 1 {
 		c.Title = jobTitle(j) + " and " + human.Count(n-1, "other job") + " can never run"
 	}

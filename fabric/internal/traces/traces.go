@@ -37,7 +37,8 @@ func New(ctx context.Context, version string) (*Teller, error) {
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "traces: %v", err).WithHint("see OTEL_EXPORTER_OTLP_ENDPOINT in the documentation of OpenTelemetry")
 	}
-	about, err := resource.New(ctx, resource.WithAttributes(attribute.String("service.name", "entropy"), attribute.String("service.version", version)), resource.WithFromEnv())
+	about, err := resource.New(ctx,
+		resource.WithAttributes(attribute.String("service.name", "entropy"), attribute.String("service.version", version)), resource.WithFromEnv())
 	if err != nil {
 		return nil, fmt.Errorf("traces: %w", err)
 	}
@@ -123,7 +124,8 @@ func (t *Teller) job(j *entropy.Job) {
 		bad = cmp.Or(j.Message, string(j.Reason))
 	}
 	name := cmp.Or(j.Spec.Name, j.Spec.Handler, "job")
-	ctx = t.span(named(ctx, "job:%s", j.ID), "job "+name, j.CreatedAt, end, bad, attribute.String("entropy.job", string(j.ID)), attribute.String("entropy.state", string(j.State)),
+	ctx = t.span(named(ctx, "job:%s", j.ID), "job "+name, j.CreatedAt, end, bad,
+		attribute.String("entropy.job", string(j.ID)), attribute.String("entropy.state", string(j.State)),
 		attribute.String("entropy.queue", j.QueueName()), attribute.String("entropy.tenant", j.TenantName()), attribute.Int("entropy.attempts", j.Attempt))
 	since := j.CreatedAt
 	for i := range j.Attempts {
@@ -142,7 +144,8 @@ func (t *Teller) job(j *entropy.Job) {
 			if a.Usage != nil && a.Usage.Wall > 0 && begin.Add(a.Usage.Wall.D()).Before(ended) {
 				ran = begin.Add(a.Usage.Wall.D())
 			}
-			t.span(named(ctx, "job:%s/run:%d", j.ID, a.Number), "run on "+string(a.WorkerID), begin, ran, bad, attribute.String("entropy.worker", string(a.WorkerID)), attribute.Int("entropy.attempt", a.Number), attribute.String("entropy.end", string(a.End)))
+			t.span(named(ctx, "job:%s/run:%d", j.ID, a.Number), "run on "+string(a.WorkerID), begin, ran, bad,
+				attribute.String("entropy.worker", string(a.WorkerID)), attribute.Int("entropy.attempt", a.Number), attribute.String("entropy.end", string(a.End)))
 			if ran.Before(ended) && a.End == entropy.EndSucceeded {
 				t.span(named(ctx, "job:%s/results:%d", j.ID, a.Number), "results", ran, ended, "", attribute.Int("entropy.files", len(j.Artifacts)))
 			}
@@ -156,16 +159,19 @@ func (t *Teller) action(a *entropy.Action) {
 	ctx := context.Background()
 	if kind, id := entropy.SplitEntity(a.Target); kind == entropy.KindJob {
 		h := hashed("job:" + id)
-		ctx = trace.ContextWithRemoteSpanContext(ctx, trace.NewSpanContext(trace.SpanContextConfig{TraceID: TraceID(entropy.JobID(id)), SpanID: trace.SpanID(h[16:24]), TraceFlags: trace.FlagsSampled, Remote: true}))
+		ctx = trace.ContextWithRemoteSpanContext(ctx, trace.NewSpanContext(trace.SpanContextConfig{TraceID: TraceID(entropy.JobID(id)),
+			SpanID: trace.SpanID(h[16:24]), TraceFlags: trace.FlagsSampled, Remote: true}))
 	}
 	end, bad := value(a.FinishedAt, a.CreatedAt), ""
 	if a.State == entropy.ActionFailed {
 		bad = cmp.Or(a.Message, string(a.Reason))
 	}
-	ctx = t.span(named(ctx, "action:%s", a.ID), "action "+a.Spec.Command, a.CreatedAt, end, bad, attribute.String("entropy.action", string(a.ID)), attribute.String("entropy.entity", a.Target), attribute.String("entropy.state", string(a.State)))
+	ctx = t.span(named(ctx, "action:%s", a.ID), "action "+a.Spec.Command, a.CreatedAt, end, bad, attribute.String("entropy.action", string(a.ID)),
+		attribute.String("entropy.entity", a.Target), attribute.String("entropy.state", string(a.State)))
 	for i := range a.Attempts {
 		x := &a.Attempts[i]
-		t.span(named(ctx, "action:%s/%d", a.ID, x.Number), "carried out", value(x.AcceptedAt, x.IssuedAt), value(x.EndedAt, end), x.Error, attribute.String("entropy.executor", x.Executor), attribute.Int("entropy.attempt", x.Number))
+		t.span(named(ctx, "action:%s/%d", a.ID, x.Number), "carried out", value(x.AcceptedAt, x.IssuedAt), value(x.EndedAt, end),
+			x.Error, attribute.String("entropy.executor", x.Executor), attribute.Int("entropy.attempt", x.Number))
 	}
 }
 

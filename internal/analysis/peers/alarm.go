@@ -37,8 +37,9 @@ type alarm struct {
 
 // event returns an event about the alarm, without attrs. Its ID is the same for the same finding.
 func (a *alarm) event(typ string, now time.Time) entropy.Event {
-	e := entropy.Event{TS: now.UTC(), Type: typ, Schema: entropy.EntropySchema, Source: entropy.Source{System: "entropy", NS: map[string]string{"component": "analyzer"}},
-		Tags: map[string]string{"detected_by": Model, "step": a.step(), "channel": a.Channel, "tenant": a.Tenant, "worker": string(a.Worker)}}
+	e := entropy.Event{TS: now.UTC(), Type: typ, Schema: entropy.EntropySchema,
+		Source: entropy.Source{System: "entropy", NS: map[string]string{"component": "analyzer"}},
+		Tags:   map[string]string{"detected_by": Model, "step": a.step(), "channel": a.Channel, "tenant": a.Tenant, "worker": string(a.Worker)}}
 	if a.Channel == entropy.ChannelStuck {
 		e.EntityID, e.CorrelationID = entropy.Entity(entropy.KindJob, string(a.Job)), "job/"+string(a.Job)
 		e.Tags["assignment"], e.Tags["restart"] = string(a.assignment), strconv.FormatBool(a.restart)

@@ -66,7 +66,8 @@ func (f *Forecast) Expected(now time.Time) *entropy.Expected {
 		return nil
 	}
 	low, high := Range(f.runs)
-	x := &entropy.Expected{Low: entropy.Duration(low.Round(time.Millisecond)), Median: entropy.Duration(f.runs[len(f.runs)/2]), High: entropy.Duration(high.Round(time.Millisecond)), Runs: len(f.runs)}
+	x := &entropy.Expected{Low: entropy.Duration(low.Round(time.Millisecond)),
+		Median: entropy.Duration(f.runs[len(f.runs)/2]), High: entropy.Duration(high.Round(time.Millisecond)), Runs: len(f.runs)}
 	longest := f.runs[len(f.runs)-1]
 	if n := len(f.elapsed); n == 0 || f.elapsed[n-1] > 2*longest+time.Second {
 		return x

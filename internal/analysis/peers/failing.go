@@ -270,7 +270,8 @@ func (s *seat) peerTallies() map[string][2]int {
 }
 
 func (s *seat) failingAlarm(c *record, now time.Time) *alarm {
-	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelFailing, Tenant: s.tenant.name, Worker: s.worker}, from: s.outcomes[c.from].at, p: c.p, limit: c.limit, n: c.attempts}
+	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelFailing, Tenant: s.tenant.name, Worker: s.worker},
+		from: s.outcomes[c.from].at, p: c.p, limit: c.limit, n: c.attempts}
 	a.Why = fmt.Sprintf("%d of %d recent attempts failed on it before the alarm, against %d of %d on other workers", c.failed, c.attempts, c.peersFailed, c.peers)
 	if c.blamed > 0 {
 		a.Why += fmt.Sprintf("; %d of those jobs then succeeded elsewhere", c.blamed)

@@ -15,7 +15,8 @@ import (
 var (
 	keptTags     = []string{"step", "outcome", "result"}
 	keptExternal = []string{"latency_ms", "duration_ms", "latency_sec", "value", "outcome"}
-	keptJournal  = []string{"state", "assignment_id", "worker_id", "reason", "cause", "command", "dry_run", "executor", "attempt_id", "outcome", "kind", "duration_ms"}
+	keptJournal  = []string{"state", "assignment_id", "worker_id", "reason", "cause",
+		"command", "dry_run", "executor", "attempt_id", "outcome", "kind", "duration_ms"}
 )
 
 // longestValue bounds an attribute that is kept, in bytes.

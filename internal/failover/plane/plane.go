@@ -246,7 +246,8 @@ var errReplaced = entropy.Errorf(entropy.CodeUnavailable, "this control plane is
 	WithHint("list both control planes in --server, separated by a comma")
 
 func errFenced(dir string, r Record) error {
-	return entropy.Errorf(entropy.CodeConflict, "the control plane at %s was promoted by force, so this one must not serve; %s is unchanged, and may hold work that the other lacks", r.Address, dir).
+	return entropy.Errorf(entropy.CodeConflict,
+		"the control plane at %s was promoted by force, so this one must not serve; %s is unchanged, and may hold work that the other lacks", r.Address, dir).
 		WithHint("to make this host the standby again, run entropy standby --sync with a new --data directory")
 }
 

@@ -41,7 +41,8 @@ func (p *Plane) problem() string {
 	case r.Address == "":
 		return "the standby has not connected yet"
 	case p.stream == nil && p.stranger:
-		return "a control plane that is not in this pair answers at " + r.Address + "; if that host has a new disk, run entropy standby --sync there with a new --data directory"
+		return "a control plane that is not in this pair answers at " + r.Address +
+			"; if that host has a new disk, run entropy standby --sync there with a new --data directory"
 	case p.trouble != "":
 		return standby + " cannot follow: " + p.trouble
 	case (p.stream == nil || p.overdue(refuseAfter)) && r.Role == failover.Primary && r.Witness != "" && p.witnessID(r.WitnessName) != r.Witness:
@@ -64,7 +65,8 @@ func (p *Plane) followerProblem(r Record) string {
 	other := "the control plane at " + r.Address
 	switch {
 	case p.stream == nil && p.stranger:
-		return other + " is no longer in this pair: it was restored, has a new disk, or ended the pair; this copy may be newer, so either stop that one and promote this one, or pair again with a new --data directory"
+		return other + " is no longer in this pair: it was restored, has a new disk, or ended the pair; " +
+			"this copy may be newer, so either stop that one and promote this one, or pair again with a new --data directory"
 	case p.trouble != "":
 		return "it cannot follow " + other + ": " + p.trouble
 	case p.stream != nil && r.Role == failover.Standby:

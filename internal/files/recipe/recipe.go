@@ -30,7 +30,8 @@ const (
 
 	condaScript = `rmdir "$ENTROPY_ENV_DIR" && if command -v micromamba >/dev/null; then set -- micromamba create --yes; ` +
 		`elif command -v mamba >/dev/null; then set -- mamba env create; elif command -v conda >/dev/null; then set -- conda env create; ` +
-		`else echo "this worker has no micromamba, mamba or conda in its PATH" >&2; exit 127; fi && CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$@" --prefix "$ENTROPY_ENV_DIR" --file `
+		`else echo "this worker has no micromamba, mamba or conda in its PATH" >&2; exit 127; ` +
+		`fi && CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$@" --prefix "$ENTROPY_ENV_DIR" --file `
 )
 
 // recipeFile matches a command that is only the path of a file with a recipe.

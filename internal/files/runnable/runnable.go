@@ -90,7 +90,8 @@ func parse(name string, head []byte) (Program, error) {
 		return p, nil
 	}
 	if len(words) > 2 && !strings.HasPrefix(words[1], "-S") && words[1] != "--split-string" {
-		return bad("write #!"+words[0]+" -S "+strings.Join(words[1:], " "), "passes %q to env as a single word, which is not a program name", strings.Join(words[1:], " "))
+		return bad("write #!"+words[0]+" -S "+strings.Join(words[1:], " "),
+			"passes %q to env as a single word, which is not a program name", strings.Join(words[1:], " "))
 	}
 	for _, w := range words[1:] { // options and variables come first
 		if w = strings.TrimPrefix(w, "-S"); w != "" && w[0] != '-' && !strings.Contains(w, "=") {

@@ -75,7 +75,8 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	case !entropy.LocalPath(name):
 		return invalid("cannot upload %q: its path contains a line break or is too long; rename it, or pack it into an archive", local)
 	case len(w.manifest.Entries) == w.options.maxEntries():
-		return entropy.Errorf(entropy.CodeTooLarge, "%s has more than %d files and directories; pack some into an archive, or exclude them from a project in .entropyignore", w.Dir, w.options.maxEntries())
+		return entropy.Errorf(entropy.CodeTooLarge,
+			"%s has more than %d files and directories; pack some into an archive, or exclude them from a project in .entropyignore", w.Dir, w.options.maxEntries())
 	case isLink:
 		return w.visitLink(at, local, name)
 	case d.IsDir():

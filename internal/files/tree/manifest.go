@@ -120,7 +120,8 @@ func Parse(b []byte) (*Manifest, error) {
 	case !ok:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the content is not the manifest of a tree")
 	case len(b) > MaxManifest || lines > 2*entropy.MaxTreeEntries:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the manifest is too large: a tree has at most %d entries, listed in %d bytes", entropy.MaxTreeEntries, MaxManifest)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the manifest is too large: a tree has at most %d entries, listed in %d bytes",
+			entropy.MaxTreeEntries, MaxManifest)
 	}
 	p := parser{Manifest: &Manifest{Entries: make([]Entry, 0, lines)}, kinds: make(map[string]byte, lines)}
 	n := 1

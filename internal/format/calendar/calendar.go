@@ -53,7 +53,8 @@ func Read(r io.Reader, local *time.Location) (*Calendar, error) {
 		return nil, err
 	}
 	if len(p.events) == 0 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the calendar contains no events").WithHint("use an iCalendar file whose events have BEGIN:VEVENT and DTSTART")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the calendar contains no events").
+			WithHint("use an iCalendar file whose events have BEGIN:VEVENT and DTSTART")
 	}
 	p.local = cmp.Or(local, named(p.named), time.UTC)
 	moved := map[string][]*ics.BaseProperty{} // occurrences that another event replaces, by UID

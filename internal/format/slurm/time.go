@@ -37,7 +37,8 @@ func ParseLimit(s string) (time.Duration, error) {
 
 var (
 	relativeTime = lazyregexp.New(`^now([+-])([0-9]{1,9})\s*(|seconds?|minutes?|hours?|days?|weeks?)$`)
-	timeUnits    = map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour, "week": 7 * 24 * time.Hour}
+	timeUnits    = map[string]time.Duration{"": time.Second, "second": time.Second,
+		"minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour, "week": 7 * 24 * time.Hour}
 	namedTimes   = map[string]string{"midnight": "00:00", "elevenses": "11:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}
 	clockLayouts = []string{"15:04", "15:04:05", "3:04pm", "3:04 pm", "3:04:05pm", "3:04:05 pm"}
 	dateLayouts  = []string{"2006-01-02", "01/02/06", "01.02.06", "010206", "01/02", "01.02", "0102"}

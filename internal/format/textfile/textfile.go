@@ -157,7 +157,8 @@ func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, er
 	case named != "":
 		e, err := find(named)
 		if err != nil || e == nil {
-			return "", entropy.Errorf(entropy.CodeInvalid, "unknown encoding %q", named).WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
+			return "", entropy.Errorf(entropy.CodeInvalid, "unknown encoding %q", named).
+				WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
 		}
 		if name := strings.ToLower(named); name != "utf-8" && name != "utf8" {
 			t.in, t.named = transform.NewReader(in, e.NewDecoder()), named
@@ -219,7 +220,8 @@ func (t *Reader) broken(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it is truncated")
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "line %d: the %s file is damaged: %v", t.line, t.Packed, err).WithHint("copy the file again; the lines before that one are intact")
+	return entropy.Errorf(entropy.CodeInvalid, "line %d: the %s file is damaged: %v", t.line, t.Packed, err).
+		WithHint("copy the file again; the lines before that one are intact")
 }
 
 func quoteByte(b byte) string { return fmt.Sprintf("the byte 0x%02X is not UTF-8", b) }

@@ -164,7 +164,8 @@ func (s *Style) compact(text string) (time.Time, bool) {
 }
 
 // codes are those of strftime, in the layouts of package time.
-var codes = map[byte]string{'Y': "2006", 'y': "06", 'm': "1", 'd': "2", 'e': "_2", 'H': "15", 'I': "3", 'M': "4", 'S': "5", 'p': "PM", 'b': "Jan", 'h': "Jan", 'B': "January",
+var codes = map[byte]string{'Y': "2006", 'y': "06", 'm': "1", 'd': "2", 'e': "_2",
+	'H': "15", 'I': "3", 'M': "4", 'S': "5", 'p': "PM", 'b': "Jan", 'h': "Jan", 'B': "January",
 	'a': "Mon", 'A': "Monday", 'z': "-0700", 'Z': "MST", 'j': "002", 'T': "15:4:5", 'F': "2006-1-2", 'D': "1/2/06", 'R': "15:4", '%': "%"}
 
 // layout turns a format of strftime into one of package time.

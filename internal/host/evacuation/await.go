@@ -91,7 +91,8 @@ func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.Wo
 		case w.State == entropy.WorkerLost:
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s is lost; it will be evacuated when it reconnects", w.ID)
 		case report == nil && w.HeartbeatSeq >= seq+ignoredAfter:
-			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s is only drained: its release (%s) cannot evacuate", w.ID, w.AgentVersion).WithHint("upgrade the worker")
+			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s is only drained: its release (%s) cannot evacuate", w.ID, w.AgentVersion).
+				WithHint("upgrade the worker")
 		}
 		return nil, nil
 	}

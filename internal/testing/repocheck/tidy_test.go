@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -84,7 +85,10 @@ var (
 	impureTime = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
 )
 
-const maxFuncLines = 70
+const (
+	maxFuncLines = 70
+	maxColumns   = 160 // a tab counts as one
+)
 
 // source is one Go file of the module.
 type source struct {
@@ -443,4 +447,31 @@ func TestWords(t *testing.T) {
 			}
 		}
 	})
+}
+
+// proves that no line of source is too long to read. Lines of raw strings are exempt: their
+// breaks are part of a help text or a query.
+func TestLineLength(t *testing.T) {
+	y := new(tidy)
+	y.parse(t)
+	for _, s := range y.sources {
+		if s.test || s.generated {
+			continue
+		}
+		file, raw := y.fset.File(s.file.Pos()), map[int]bool{}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if lit, ok := n.(*ast.BasicLit); ok && strings.Contains(lit.Value, "\n") {
+				for line := file.Line(lit.Pos()); line <= file.Line(lit.End()); line++ {
+					raw[line] = true
+				}
+			}
+			return true
+		})
+		for i, line := range strings.Split(s.text, "\n") {
+			if n := utf8.RuneCountInString(line); n > maxColumns && !raw[i+1] {
+				y.report(file.LineStart(i+1), "the line has %d columns, at most %d are allowed", n, maxColumns)
+			}
+		}
+	}
+	y.done(t)
 }

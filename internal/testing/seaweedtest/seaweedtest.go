@@ -49,7 +49,8 @@ func New(t *testing.T, root string) *Server {
 		"-master.volumeSizeLimitMB=64", "-volume.max=40", "-volume.preStopSeconds=0", "-filer", "-filer.localSocket=filer.sock",
 		"-s3", "-s3.ip.bind=127.0.0.1", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0"}
 	s.pickPorts() // so that the endpoint is on loopback before the first start
-	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": "test-secret", "AWS_SESSION_TOKEN": "", "AWS_REGION": "us-east-1", "AWS_CA_BUNDLE": ""} {
+	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "test-key",
+		"AWS_SECRET_ACCESS_KEY": "test-secret", "AWS_SESSION_TOKEN": "", "AWS_REGION": "us-east-1", "AWS_CA_BUNDLE": ""} {
 		t.Setenv(name, value)
 	}
 	t.Cleanup(s.Kill)

@@ -151,7 +151,8 @@ func (l *Ledger) Transitions(ctx context.Context, f ledger.StepFilter) ([]ledger
 	}
 	w := ofSteps(f)
 	all := []ledger.Transition{}
-	err = l.query(ctx, "SELECT entity, toString(prev) AS p, toString(step) AS s, sum(n) FROM {db}.transition WHERE "+w.String()+" GROUP BY entity, p, s ORDER BY entity, p, s LIMIT ?",
+	err = l.query(ctx, "SELECT entity, toString(prev) AS p, toString(step) AS s, sum(n) FROM {db}.transition WHERE "+
+		w.String()+" GROUP BY entity, p, s ORDER BY entity, p, s LIMIT ?",
 		append(w.Args, f.Limit), func(r driver.Rows) error {
 			var t ledger.Transition
 			if err := r.Scan(&t.Entity, &t.From, &t.To, &t.N); err != nil {
@@ -180,23 +181,26 @@ func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
 func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) ([]ledger.ActionState, error) {
 	w := ofActions(f)
 	all := []ledger.ActionState{}
-	err := l.query(ctx, "SELECT id, command, tenant, correlation, dry_run, state, reason, requested_at, accepted_at, finished_at, triggered_at, retries FROM {db}.action_state_current WHERE "+
-		w.String()+" ORDER BY requested_at, id LIMIT ?", append(w.Args, ledger.Limit(f.Limit)), func(r driver.Rows) error {
-		var a ledger.ActionState
-		var dry uint8
-		var state string
-		if err := r.Scan(&a.ID, &a.Command, &a.Tenant, &a.Correlation, &dry, &state, &a.Reason, &a.RequestedAt, &a.AcceptedAt, &a.FinishedAt, &a.TriggeredAt, &a.Retries); err != nil {
-			return err
-		}
-		a.DryRun, a.State, a.RequestedAt = dry != 0, entropy.ActionState(state), a.RequestedAt.UTC()
-		for _, t := range []*time.Time{a.AcceptedAt, a.FinishedAt, a.TriggeredAt} {
-			if t != nil {
-				*t = t.UTC()
+	err := l.query(ctx,
+		"SELECT id, command, tenant, correlation, dry_run, state, reason, requested_at, "+
+			"accepted_at, finished_at, triggered_at, retries FROM {db}.action_state_current WHERE "+
+			w.String()+" ORDER BY requested_at, id LIMIT ?", append(w.Args, ledger.Limit(f.Limit)), func(r driver.Rows) error {
+			var a ledger.ActionState
+			var dry uint8
+			var state string
+			if err := r.Scan(&a.ID, &a.Command, &a.Tenant, &a.Correlation, &dry, &state, &a.Reason,
+				&a.RequestedAt, &a.AcceptedAt, &a.FinishedAt, &a.TriggeredAt, &a.Retries); err != nil {
+				return err
 			}
-		}
-		all = append(all, a)
-		return nil
-	})
+			a.DryRun, a.State, a.RequestedAt = dry != 0, entropy.ActionState(state), a.RequestedAt.UTC()
+			for _, t := range []*time.Time{a.AcceptedAt, a.FinishedAt, a.TriggeredAt} {
+				if t != nil {
+					*t = t.UTC()
+				}
+			}
+			all = append(all, a)
+			return nil
+		})
 	return all, err
 }
 
@@ -218,7 +222,8 @@ func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) (
 		var kinds []string
 		var counts []uint64
 		var byKind map[string]uint64
-		if err := r.Scan(&s.Command, &s.Tenant, &s.Requested, &s.Succeeded, &s.Failed, &s.Canceled, &s.Open, &s.Retries, &s.Accepted, &toAccept, &s.Resolved, &toRepair, &byKind, &kinds, &counts); err != nil {
+		if err := r.Scan(&s.Command, &s.Tenant, &s.Requested, &s.Succeeded, &s.Failed, &s.Canceled, &s.Open,
+			&s.Retries, &s.Accepted, &toAccept, &s.Resolved, &toRepair, &byKind, &kinds, &counts); err != nil {
 			return err
 		}
 		ledger.Rates(&s, toAccept, toRepair)

@@ -66,7 +66,8 @@ var databaseName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 func (c Config) Validate() error {
 	if c.URL == "" {
 		if c.PasswordFile != "" || c.CAFile != "" || c.Database != "" {
-			return entropy.Errorf(entropy.CodeInvalid, "a ClickHouse password, CA or database is set, but no server is").WithHint("set the server with --clickhouse clickhouse://HOST:9000")
+			return entropy.Errorf(entropy.CodeInvalid, "a ClickHouse password, CA or database is set, but no server is").
+				WithHint("set the server with --clickhouse clickhouse://HOST:9000")
 		}
 		return nil
 	}
@@ -78,16 +79,20 @@ func (c Config) Validate() error {
 func (c Config) parse() (*url.URL, error) {
 	u, err := parseHosts(c.URL)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "--clickhouse is not a valid URL: %v", withoutURL(err)).WithHint("use clickhouse://USER@HOST:9000 or http://HOST:8123")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "--clickhouse is not a valid URL: %v", withoutURL(err)).
+			WithHint("use clickhouse://USER@HOST:9000 or http://HOST:8123")
 	}
 	_, secret := u.User.Password()
 	switch {
 	case ports[u.Scheme] == "" || u.Host == "":
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a ClickHouse server URL", u.Redacted()).WithHint("use clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https://")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a ClickHouse server URL", u.Redacted()).
+			WithHint("use clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https://")
 	case secret:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the ClickHouse URL contains a password, which other users can see").WithHint("put the password in a file and pass it with --clickhouse-password-file")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the ClickHouse URL contains a password, which other users can see").
+			WithHint("put the password in a file and pass it with --clickhouse-password-file")
 	case u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "":
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL %s must not have a path or parameters", u.Redacted()).WithHint("set the database with --clickhouse-database, and other settings in the user's ClickHouse profile")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL %s must not have a path or parameters", u.Redacted()).
+			WithHint("set the database with --clickhouse-database, and other settings in the user's ClickHouse profile")
 	case c.Database != "" && !databaseName().MatchString(c.Database):
 		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid database name %q: only letters, digits and '_' are allowed", c.Database)
 	case c.CAFile != "" && !strings.HasSuffix(u.Scheme, "s"):
@@ -182,7 +187,8 @@ func roots(path string) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).WithHint("use the PEM file of the CA that signed the ClickHouse server's certificate")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).
+			WithHint("use the PEM file of the CA that signed the ClickHouse server's certificate")
 	}
 	return pool, nil
 }

@@ -48,8 +48,10 @@ func values(id string, base uint64, r *ledger.Row) []any {
 	if a == nil {
 		a = new(ledger.ActionMark)
 	}
-	return []any{base + r.Row, id, e.ID, ledger.Within(e.TS), r.ReceivedAt, e.Type, e.EntityID, e.CorrelationID, e.IdempotencyKey, r.Origin, e.Source.System, m.Tenant, tags, body(r, e),
-		m.Entity, m.Step, prev, time.Unix(m.Hour*3600, 0).UTC(), int8(m.Bucket), latency, a.ID, a.Command, string(a.State), flag(a.Terminal), int8(a.Rank), a.Reason, a.Kind, flag(a.DryRun), triggered}
+	return []any{base + r.Row, id, e.ID, ledger.Within(e.TS), r.ReceivedAt, e.Type, e.EntityID,
+		e.CorrelationID, e.IdempotencyKey, r.Origin, e.Source.System, m.Tenant, tags, body(r, e),
+		m.Entity, m.Step, prev, time.Unix(m.Hour*3600, 0).UTC(), int8(m.Bucket), latency, a.ID, a.Command,
+		string(a.State), flag(a.Terminal), int8(a.Rank), a.Reason, a.Kind, flag(a.DryRun), triggered}
 }
 
 // body returns the event as it is stored. ClickHouse has its own users, so an event of the

@@ -249,7 +249,8 @@ func (m *Mirror) agree(ctx context.Context, conn driver.Conn) error {
 		n.Sent, n.Pending = m.state.Sent, m.state.Sent
 	}
 	m.since = time.Now().UTC()
-	if err := conn.Exec(ctx, m.ledger.sql("INSERT INTO {db}.mirror (id, cluster, base, at) VALUES (?, ?, ?, ?)"), n.ID, m.ledger.cluster, newest, m.since); err != nil {
+	if err := conn.Exec(ctx, m.ledger.sql("INSERT INTO {db}.mirror (id, cluster, base, at) VALUES (?, ?, ?, ?)"),
+		n.ID, m.ledger.cluster, newest, m.since); err != nil {
 		return err
 	}
 	return m.keep(ctx, n)

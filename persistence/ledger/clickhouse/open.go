@@ -99,7 +99,8 @@ func (l *Ledger) migrate(ctx context.Context, conn driver.Conn, at *replica) err
 		return err
 	}
 	if v.Version.Major < 25 || v.Version.Major == 25 && v.Version.Minor < 8 {
-		return entropy.Errorf(entropy.CodeConflict, "ClickHouse %d.%d is too old: 25.8 or later is required", v.Version.Major, v.Version.Minor).WithHint("upgrade the server")
+		return entropy.Errorf(entropy.CodeConflict, "ClickHouse %d.%d is too old: 25.8 or later is required", v.Version.Major, v.Version.Minor).
+			WithHint("upgrade the server")
 	}
 	for _, stmt := range []string{
 		"CREATE DATABASE IF NOT EXISTS {db}",
@@ -118,7 +119,8 @@ func (l *Ledger) migrate(ctx context.Context, conn driver.Conn, at *replica) err
 		return err
 	}
 	if int(have) > len(names) {
-		return entropy.Errorf(entropy.CodeConflict, "the ClickHouse database %s has format %d, but this release supports up to %d", l.cfg.Database, have, len(names)).WithHint("use the newer release, or another database")
+		return entropy.Errorf(entropy.CodeConflict, "the ClickHouse database %s has format %d, but this release supports up to %d",
+			l.cfg.Database, have, len(names)).WithHint("use the newer release, or another database")
 	}
 	for i := int(have); i < len(names); i++ {
 		text, err := schemas.ReadFile(names[i])
@@ -167,15 +169,19 @@ func (l *Ledger) setTTL(ctx context.Context, conn driver.Conn) error {
 	for _, t := range []struct {
 		table, column string
 		keep          time.Duration
-	}{{"event", "received_at", l.cfg.Keep}, {"latency", "hour", l.cfg.KeepCounts}, {"transition", "hour", l.cfg.KeepCounts}, {"action", "seen", l.cfg.KeepCounts}, {"deviation", "ts", l.cfg.KeepCounts}} {
+	}{{"event", "received_at", l.cfg.Keep}, {"latency", "hour", l.cfg.KeepCounts},
+		{"transition", "hour", l.cfg.KeepCounts}, {"action", "seen", l.cfg.KeepCounts}, {"deviation", "ts", l.cfg.KeepCounts}} {
 		// Without fsync a power cut can lose a batch's events but keep their counts, or the reverse.
-		if err := conn.Exec(ctx, l.sql("ALTER TABLE {db}."+t.table+" MODIFY SETTING fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1")); err != nil {
+		if err := conn.Exec(ctx,
+			l.sql("ALTER TABLE {db}."+t.table+" MODIFY SETTING fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1")); err != nil {
 			return err
 		}
-		stmt := fmt.Sprintf("ALTER TABLE {db}.%s MODIFY TTL "+within+" + INTERVAL %d SECOND SETTINGS materialize_ttl_after_modify = 0", t.table, t.column, int64(t.keep.Seconds()))
+		stmt := fmt.Sprintf("ALTER TABLE {db}.%s MODIFY TTL "+within+" + INTERVAL %d SECOND SETTINGS materialize_ttl_after_modify = 0",
+			t.table, t.column, int64(t.keep.Seconds()))
 		if t.keep < 0 {
 			var now string
-			if err := conn.QueryRow(ctx, "SELECT create_table_query FROM system.tables WHERE database = ? AND name = ?", l.cfg.Database, t.table).Scan(&now); err != nil {
+			if err := conn.QueryRow(ctx, "SELECT create_table_query FROM system.tables WHERE database = ? AND name = ?",
+				l.cfg.Database, t.table).Scan(&now); err != nil {
 				return err
 			}
 			if !strings.Contains(now, " TTL ") {
@@ -216,13 +222,16 @@ func classify(err error) error {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // without the whole query
 		}
-		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach ClickHouse: %v", err).WithHint("check that it is running and that its address is correct; entropy status shows the backlog")
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach ClickHouse: %v", err).
+			WithHint("check that it is running and that its address is correct; entropy status shows the backlog")
 	}
 	switch x.Code {
 	case codeUnknownUser, codeWrongPassword, codeAuthentication:
-		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse authentication failed: %s", x.Message).WithHint("check the user in --clickhouse and the password in --clickhouse-password-file")
+		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse authentication failed: %s", x.Message).
+			WithHint("check the user in --clickhouse and the password in --clickhouse-password-file")
 	case codeAccessDenied, codeReadonly:
-		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse denied access: %s", x.Message).WithHint("the user needs the CREATE, ALTER, INSERT and SELECT privileges on the database")
+		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse denied access: %s", x.Message).
+			WithHint("the user needs the CREATE, ALTER, INSERT and SELECT privileges on the database")
 	}
 	return entropy.Errorf(entropy.CodeUnavailable, "ClickHouse error %d: %s", x.Code, x.Message)
 }

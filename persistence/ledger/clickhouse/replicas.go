@@ -70,7 +70,8 @@ func (l *Ledger) openReplica(ctx context.Context, o ch.Options, name string) (*r
 		return nil, errors.Join(err, conn.Close())
 	}
 	if r.has != "" && !r.replicates() {
-		l.log.Warn("this ClickHouse host does not replicate its tables, which were created while it was the only host; a new --clickhouse-database will be replicated and filled from the embedded ledger",
+		l.log.Warn("this ClickHouse host does not replicate its tables, which were created while it was the only host; "+
+			"a new --clickhouse-database will be replicated and filled from the embedded ledger",
 			"host", name, "database", l.cfg.Database)
 	}
 	return r, nil
@@ -122,12 +123,14 @@ func (l *Ledger) caughtUp(ctx context.Context, conn driver.Conn) error {
 		return nil
 	}
 	var engine string
-	if err := conn.QueryRow(ctx, "SELECT max(engine) FROM system.tables WHERE database = ? AND name = ?", l.cfg.Database, "event").Scan(&engine); err != nil || !strings.HasPrefix(engine, "Replicated") {
+	if err := conn.QueryRow(ctx, "SELECT max(engine) FROM system.tables WHERE database = ? AND name = ?",
+		l.cfg.Database, "event").Scan(&engine); err != nil || !strings.HasPrefix(engine, "Replicated") {
 		return err
 	}
 	for _, table := range []string{"mirror", "event"} {
 		if err := conn.Exec(ctx, l.sql("SYSTEM SYNC REPLICA {db}."+table)); err != nil {
-			return entropy.Errorf(entropy.CodeUnavailable, "a ClickHouse replica has not caught up with the others: %v", err).WithHint("the user needs the SYSTEM SYNC REPLICA privilege")
+			return entropy.Errorf(entropy.CodeUnavailable, "a ClickHouse replica has not caught up with the others: %v", err).
+				WithHint("the user needs the SYSTEM SYNC REPLICA privilege")
 		}
 	}
 	return nil

@@ -106,7 +106,8 @@ func (g *Generator) order() {
 		}
 		ms := 50 * float64(i+1) * math.Exp(0.8*g.r.NormFloat64())
 		at = at.Add(time.Duration(ms * float64(time.Millisecond)))
-		e := entropy.Event{TS: at, Type: "step.done", EntityID: entity, CorrelationID: id, Source: entropy.Source{System: "shop"}, Tags: map[string]string{"step": step, "tenant": fmt.Sprint("t", g.r.IntN(3))}}
+		e := entropy.Event{TS: at, Type: "step.done", EntityID: entity, CorrelationID: id,
+			Source: entropy.Source{System: "shop"}, Tags: map[string]string{"step": step, "tenant": fmt.Sprint("t", g.r.IntN(3))}}
 		switch g.r.IntN(8) {
 		case 0: // it does not say how long it took
 		case 1:
@@ -137,7 +138,8 @@ func (g *Generator) action() {
 	}
 	command, at := []string{"restart_job", "notify_supplier", "retry_step"}[g.r.IntN(3)], g.now
 	if g.chance(0.7) {
-		g.add(entropy.Event{TS: at, Type: "entropy.deviation", EntityID: "order:1", CorrelationID: correlation, Source: entropy.Source{System: "entropy"}, Attrs: json.RawMessage(`{"bits":12}`)})
+		g.add(entropy.Event{TS: at, Type: "entropy.deviation", EntityID: "order:1", CorrelationID: correlation,
+			Source: entropy.Source{System: "entropy"}, Attrs: json.RawMessage(`{"bits":12}`)})
 		at = at.Add(time.Duration(g.r.IntN(60_000)) * time.Millisecond)
 	}
 	tags := map[string]string{"tenant": fmt.Sprint("t", g.r.IntN(2))}

@@ -154,8 +154,9 @@ const triggered = "(SELECT max(d.ts) FROM deviation d WHERE d.correlation = acti
 // ActionStates implements [ledger.Analytics].
 func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) ([]ledger.ActionState, error) {
 	w := ofActions(f)
-	rows, err := l.r.QueryContext(ctx, "SELECT id, command, tenant, correlation, dry_run, state, reason, requested, accepted, iif(terminal, ts, NULL), retries, "+triggered+
-		" FROM action WHERE "+w.String()+" ORDER BY requested, id LIMIT ?", append(w.Args, ledger.Limit(f.Limit))...)
+	rows, err := l.r.QueryContext(ctx,
+		"SELECT id, command, tenant, correlation, dry_run, state, reason, requested, accepted, iif(terminal, ts, NULL), retries, "+triggered+
+			" FROM action WHERE "+w.String()+" ORDER BY requested, id LIMIT ?", append(w.Args, ledger.Limit(f.Limit))...)
 	if err != nil {
 		return nil, l.classify(err)
 	}
@@ -165,7 +166,8 @@ func (l *Ledger) ActionStates(ctx context.Context, f entropy.ActionStatsFilter) 
 		var a ledger.ActionState
 		var requested int64
 		var accepted, finished, trigger sql.NullInt64
-		if err := rows.Scan(&a.ID, &a.Command, &a.Tenant, &a.Correlation, &a.DryRun, &a.State, &a.Reason, &requested, &accepted, &finished, &a.Retries, &trigger); err != nil {
+		if err := rows.Scan(&a.ID, &a.Command, &a.Tenant, &a.Correlation, &a.DryRun, &a.State,
+			&a.Reason, &requested, &accepted, &finished, &a.Retries, &trigger); err != nil {
 			return nil, err
 		}
 		a.RequestedAt, a.AcceptedAt, a.FinishedAt, a.TriggeredAt = time.UnixMicro(requested).UTC(), when(accepted), when(finished), when(trigger)
@@ -198,7 +200,8 @@ func (l *Ledger) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) (
 	for rows.Next() {
 		var s entropy.ActionStats
 		var toAccept, toRepair float64
-		if err := rows.Scan(&s.Command, &s.Tenant, &s.Requested, &s.Succeeded, &s.Failed, &s.Canceled, &s.Open, &s.Retries, &s.Accepted, &toAccept, &s.Resolved, &toRepair); err != nil {
+		if err := rows.Scan(&s.Command, &s.Tenant, &s.Requested, &s.Succeeded, &s.Failed, &s.Canceled,
+			&s.Open, &s.Retries, &s.Accepted, &toAccept, &s.Resolved, &toRepair); err != nil {
 			return nil, err
 		}
 		ledger.Rates(&s, toAccept, toRepair)

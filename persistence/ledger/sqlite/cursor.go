@@ -27,7 +27,8 @@ func (l *Ledger) SetCursor(ctx context.Context, name string, row uint64) error {
 	if l.closed {
 		return entropy.Errorf(entropy.CodeUnavailable, "the ledger is closed")
 	}
-	_, err := l.w.ExecContext(ctx, "INSERT INTO cursor (source, epoch, seq) VALUES (?, 0, ?) ON CONFLICT (source) DO UPDATE SET seq = excluded.seq", follower+name, int64(row))
+	_, err := l.w.ExecContext(ctx, "INSERT INTO cursor (source, epoch, seq) VALUES (?, 0, ?) ON CONFLICT (source) DO UPDATE SET seq = excluded.seq",
+		follower+name, int64(row))
 	return l.classify(err)
 }
 

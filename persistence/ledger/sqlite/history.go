@@ -40,7 +40,8 @@ func (l *Ledger) summarize(ctx context.Context, least uint64, before time.Time) 
 	l.summing.Lock()
 	defer l.summing.Unlock()
 	var waiting int64
-	if err := l.r.QueryRowContext(ctx, "SELECT "+nextRow+" - 1 - coalesce((SELECT through FROM history), 0)").Scan(&waiting); err != nil || waiting < int64(least) {
+	if err := l.r.QueryRowContext(ctx, "SELECT "+nextRow+" - 1 - coalesce((SELECT through FROM history), 0)").Scan(&waiting); err != nil ||
+		waiting < int64(least) {
 		return l.classify(err)
 	}
 	all, through, changed, err := l.summary(ctx, before)
@@ -55,7 +56,8 @@ func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.En
 	all, through, err = readHistory(ctx, l.r)
 	damaged := errors.Is(err, errBlob)
 	if damaged {
-		l.log.Warn("the analyzer's stored history is damaged; rebuilding it from the ledger's events, without the runs and mutes that have expired there", "file", l.path)
+		l.log.Warn("the analyzer's stored history is damaged; rebuilding it from the ledger's events, without the runs and mutes that have expired there",
+			"file", l.path)
 	} else if err != nil {
 		return nil, 0, false, l.classify(err)
 	}

@@ -232,7 +232,8 @@ func (l *Ledger) Relay(ctx context.Context, at time.Time, events []entropy.Event
 			}
 			rest = rest[n:]
 		}
-		_, err := tx.ExecContext(ctx, "INSERT INTO cursor (source, epoch, seq) VALUES ('journal', ?, ?) ON CONFLICT (source) DO UPDATE SET epoch = excluded.epoch, seq = excluded.seq",
+		_, err := tx.ExecContext(ctx,
+			"INSERT INTO cursor (source, epoch, seq) VALUES ('journal', ?, ?) ON CONFLICT (source) DO UPDATE SET epoch = excluded.epoch, seq = excluded.seq",
 			int64(to.Epoch), int64(to.Seq))
 		return err
 	})

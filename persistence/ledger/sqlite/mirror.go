@@ -91,7 +91,8 @@ func (l *Ledger) copiedRows(ctx context.Context, after, through uint64, limit, b
 	}
 	for i := range requests {
 		var trigger sql.NullInt64
-		if err := l.r.QueryRowContext(ctx, "SELECT max(ts) FROM deviation WHERE correlation = ? AND ts <= ?", requests[i].correlation, requests[i].ts).Scan(&trigger); err != nil {
+		if err := l.r.QueryRowContext(ctx, "SELECT max(ts) FROM deviation WHERE correlation = ? AND ts <= ?",
+			requests[i].correlation, requests[i].ts).Scan(&trigger); err != nil {
 			return nil, l.classify(err)
 		}
 		if trigger.Valid {

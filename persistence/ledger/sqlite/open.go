@@ -108,7 +108,8 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 		}
 	}()
 	// The driver sets synchronous=NORMAL unless told; an answer has to be on disk.
-	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_txlock": {"immediate"}, "_cache_size": {"-8192"}, sqlite3.Shrinkable: {"2"}})); err != nil {
+	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"},
+		"_synchronous": {"FULL"}, "_txlock": {"immediate"}, "_cache_size": {"-8192"}, sqlite3.Shrinkable: {"2"}})); err != nil {
 		return nil, err
 	}
 	l.w.SetMaxOpenConns(1)

@@ -132,7 +132,8 @@ func (r *removal) apply(ctx context.Context, tx *sql.Tx) error {
 	for _, d := range []struct {
 		from   string
 		tuples []any
-	}{{"event_id WHERE id = ?", r.ids}, {"mention WHERE name = ? AND row = ?", r.mentions}, {"case_step WHERE id = ? AND row <= ?", r.cases}, {"pack WHERE row <= ?", []any{r.pack}}} {
+	}{{"event_id WHERE id = ?", r.ids}, {"mention WHERE name = ? AND row = ?", r.mentions},
+		{"case_step WHERE id = ? AND row <= ?", r.cases}, {"pack WHERE row <= ?", []any{r.pack}}} {
 		for tuple := range slices.Chunk(d.tuples, strings.Count(d.from, "?")) {
 			if _, err := tx.ExecContext(context.WithoutCancel(ctx), "DELETE FROM "+d.from, tuple...); err != nil {
 				return err

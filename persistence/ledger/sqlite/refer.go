@@ -85,7 +85,8 @@ func (l *Ledger) Refer(ctx context.Context, f Facts) error {
 // relayJobs counts events of jobs that follow each other in the journal, and refers to them.
 func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events []entropy.Event, epoch uint64) error {
 	var known, copied int64
-	if err := tx.QueryRowContext(ctx, `SELECT (SELECT coalesce(max(seq), 0) FROM referred), (SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'copied')`).Scan(&known, &copied); err != nil {
+	if err := tx.QueryRowContext(ctx,
+		`SELECT (SELECT coalesce(max(seq), 0) FROM referred), (SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'copied')`).Scan(&known, &copied); err != nil {
 		return err
 	}
 	count := tally{}

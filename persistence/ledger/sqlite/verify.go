@@ -129,12 +129,14 @@ func verifyPacks(ctx context.Context, tx *sql.Tx) error {
 	}); err != nil || damage != nil {
 		return errors.Join(err, damage)
 	}
-	if err := eachRow(ctx, tx, "SELECT id, 0, 0, 0 FROM event_id UNION ALL SELECT name, row, 0, 0 FROM mention UNION ALL SELECT '', row, earliest, latest FROM pack", nil, func(rows *sql.Rows) error {
-		var e entry
-		err := rows.Scan(&e.name, &e.row, &e.earliest, &e.latest)
-		sum -= hash(e)
-		return err
-	}); err != nil || sum == 0 {
+	if err := eachRow(ctx, tx,
+		"SELECT id, 0, 0, 0 FROM event_id UNION ALL SELECT name, row, 0, 0 FROM mention UNION ALL SELECT '', row, earliest, latest FROM pack",
+		nil, func(rows *sql.Rows) error {
+			var e entry
+			err := rows.Scan(&e.name, &e.row, &e.earliest, &e.latest)
+			sum -= hash(e)
+			return err
+		}); err != nil || sum == 0 {
 		return err
 	}
 	return errors.New("the indexes do not match the events")

@@ -154,7 +154,8 @@ func (f fake) run(args []string) int {
 	must(os.WriteFile(note, []byte(name), 0o600))
 	// The container says itself that it is there, and holds the lock until it has: whoever
 	// has it removed finds it, even when this process was ended meanwhile.
-	cmd := exec.Command("/bin/sh", append([]string{"-c", `printf '%s%s' "$1" $$ > "$0"; shift; exec 3>&- "$@"`, filepath.Join(f.dir, name), labels}, args[1:]...)...)
+	cmd := exec.Command("/bin/sh",
+		append([]string{"-c", `printf '%s%s' "$1" $$ > "$0"; shift; exec 3>&- "$@"`, filepath.Join(f.dir, name), labels}, args[1:]...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Env = append(os.Environ(), "ENTROPY_SPOOL_ID=") // its environment betrays nothing: only the runtime can end it

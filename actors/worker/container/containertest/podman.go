@@ -73,7 +73,8 @@ func conf(oci string) string {
 		files.Max, procs.Max = 1024, 1024
 	}
 	limit := func(n uint64) int64 { return int64(min(n, 4096)) }
-	text := fmt.Sprintf("[containers]\ndefault_ulimits = [\"nofile=%[1]d:%[1]d\", \"nproc=%[2]d:%[2]d\"]\n[engine]\nevents_logger = \"none\"\ncgroup_manager = \"cgroupfs\"\n",
+	text := fmt.Sprintf(
+		"[containers]\ndefault_ulimits = [\"nofile=%[1]d:%[1]d\", \"nproc=%[2]d:%[2]d\"]\n[engine]\nevents_logger = \"none\"\ncgroup_manager = \"cgroupfs\"\n",
 		limit(files.Max), limit(procs.Max))
 	if oci != "" {
 		text += fmt.Sprintf("runtime = %q\n", oci)

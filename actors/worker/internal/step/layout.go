@@ -64,7 +64,8 @@ func (j *Job) layout(o slurm.Options) (l layout, err error) {
 	case l.GPUs > node.GPUs:
 		return l, fmt.Errorf("the step needs %d GPUs on a node, but the job has %d", l.GPUs, node.GPUs)
 	case l.TasksOn(0)*l.cpusPerTask > node.CPUs && !l.shared:
-		return l, fmt.Errorf("more processors requested than permitted: the step needs %d on a node, but the job has %d; raise sbatch --ntasks, or use srun --overcommit",
+		return l, fmt.Errorf(
+			"more processors requested than permitted: the step needs %d on a node, but the job has %d; raise sbatch --ntasks, or use srun --overcommit",
 			l.TasksOn(0)*l.cpusPerTask, node.CPUs)
 	}
 	return l, nil

@@ -31,7 +31,8 @@ func (j *Job) requeue() error {
 		return errors.New("the job cannot be requeued, because it was submitted with --no-requeue")
 	}
 	if j.Copy {
-		fmt.Fprintln(os.Stderr, "scontrol: warning: the job starts again in a new copy of its directory; only a checkpoint (#ENTROPY --checkpoint) carries files over")
+		fmt.Fprintln(os.Stderr,
+			"scontrol: warning: the job starts again in a new copy of its directory; only a checkpoint (#ENTROPY --checkpoint) carries files over")
 	}
 	return os.WriteFile(j.Dir+"/requeue", nil, 0o600)
 }

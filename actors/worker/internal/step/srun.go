@@ -67,7 +67,8 @@ func (j *Job) srun(args []string) (int, error) {
 func inheritedOptions() slurm.Options {
 	o := slurm.Options{}
 	for option, name := range map[string]string{"cpus-per-task": "SRUN_CPUS_PER_TASK", "distribution": "SLURM_DISTRIBUTION", "export": "SRUN_EXPORT_ENV",
-		"kill-on-bad-exit": "SLURM_KILL_BAD_EXIT", "label": "SLURM_LABELIO", "mpi": "SLURM_MPI_TYPE", "overlap": "SLURM_OVERLAP", "unbuffered": "SLURM_UNBUFFEREDIO"} {
+		"kill-on-bad-exit": "SLURM_KILL_BAD_EXIT", "label": "SLURM_LABELIO",
+		"mpi": "SLURM_MPI_TYPE", "overlap": "SLURM_OVERLAP", "unbuffered": "SLURM_UNBUFFEREDIO"} {
 		if value := os.Getenv(name); value != "" && value != "0" {
 			o[option] = value
 		}
@@ -178,7 +179,8 @@ func (j *Job) runTasks(o slurm.Options, tasks []*task, limit time.Duration) (int
 		}
 	}
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGCONT, syscall.SIGXCPU)
+	signal.Notify(signals, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM,
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGCONT, syscall.SIGXCPU)
 	marker := j.Dir + "/steps/" + strconv.Itoa(os.Getpid())
 	if err := os.WriteFile(marker, nil, 0o600); err != nil {
 		return 1, err

@@ -56,7 +56,8 @@ func (j *Job) start(t *task, ends chan<- end) {
 		return
 	}
 	path, env, err := t.resolve()
-	cmd := &exec.Cmd{Path: path, Args: t.Argv, Env: env, Dir: t.Dir, Stdin: t.stdin, Stdout: t.stdout, Stderr: t.stderr, SysProcAttr: endWithParent(), WaitDelay: outputWait}
+	cmd := &exec.Cmd{Path: path, Args: t.Argv, Env: env, Dir: t.Dir, Stdin: t.stdin,
+		Stdout: t.stdout, Stderr: t.stderr, SysProcAttr: endWithParent(), WaitDelay: outputWait}
 	if err == nil {
 		err = cmd.Start()
 	}

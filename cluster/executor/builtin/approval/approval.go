@@ -76,7 +76,8 @@ func New(conf Config, targets notify.Config, service Service, key []byte, named 
 	if err != nil {
 		return nil, fmt.Errorf("approvals: %w", err)
 	}
-	return &Asker{conf: conf, targets: targets.Targets, notify: h["notify_supplier"], client: client, service: service, key: key, named: named, logger: logger, now: time.Now,
+	return &Asker{conf: conf, targets: targets.Targets, notify: h["notify_supplier"],
+		client: client, service: service, key: key, named: named, logger: logger, now: time.Now,
 		asked: make(map[string]bool)}, nil
 }
 
@@ -180,7 +181,8 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 		link := func(verb entropy.ActionVerb) string {
 			return fmt.Sprintf("%s/v1/approvals/%s/%s/%s?key=%s", strings.TrimSuffix(a.conf.URL, "/"), url.PathEscape(target), x.ID, verb, a.sign(x.ID, target))
 		}
-		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args, "on_failure": x.Spec.OnFailure, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
+		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args,
+			"on_failure": x.Spec.OnFailure, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
 			"approve": link(entropy.ActionApprove), "reject": link(entropy.ActionReject)}
 	} else {
 		args["blocks"] = blocks(x, what, until, who)
@@ -203,7 +205,8 @@ func (a *Asker) sign(id entropy.ActionID, target string) string {
 
 // Answer takes what the receiver of a webhook says. CodeUnauthorized when the key is not
 // that of the action and the target.
-func (a *Asker) Answer(ctx context.Context, target string, id entropy.ActionID, verb entropy.ActionVerb, key string, op entropy.Operation) (entropy.ActionInfo, error) {
+func (a *Asker) Answer(ctx context.Context, target string, id entropy.ActionID,
+	verb entropy.ActionVerb, key string, op entropy.Operation) (entropy.ActionInfo, error) {
 	if !slices.Contains(a.conf.Ask, target) || !hmac.Equal([]byte(key), []byte(a.sign(id, target))) {
 		return entropy.ActionInfo{}, errUnauthorized
 	}

@@ -36,7 +36,8 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 	switch shown := details(&x.Spec); {
 	case len(shown) > maxSection:
 		// Nobody should approve what they cannot see.
-		all = append(all, section(fmt.Sprintf("The arguments are too long to show here. Read them with `entropy actions show %[1]s`, then run `entropy actions approve %[1]s`.", x.ID)))
+		all = append(all, section(
+			fmt.Sprintf("The arguments are too long to show here. Read them with `entropy actions show %[1]s`, then run `entropy actions approve %[1]s`.", x.ID)))
 		buttons = buttons[1:]
 	case shown != "":
 		all = append(all, section(shown))
@@ -132,7 +133,8 @@ func (a *Asker) pressed(ctx context.Context, user string, verb entropy.ActionVer
 	info, err := a.service.SetAction(entropy.WithPrincipal(ctx, who), id, verb, entropy.Operation{Reason: "in Slack by " + user})
 	switch entropy.ErrorCode(err) {
 	case "":
-		return fmt.Sprintf("%s: %s by <@%s>.", notify.Escape(info.Spec.Command), map[entropy.ActionVerb]string{entropy.ActionApprove: "approved", entropy.ActionReject: "rejected"}[verb], user), true
+		return fmt.Sprintf("%s: %s by <@%s>.", notify.Escape(info.Spec.Command),
+			map[entropy.ActionVerb]string{entropy.ActionApprove: "approved", entropy.ActionReject: "rejected"}[verb], user), true
 	case entropy.CodeConflict, entropy.CodeNotFound:
 		return notify.Escape(entropy.AsError(err).Message), true
 	}

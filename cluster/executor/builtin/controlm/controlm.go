@@ -72,7 +72,8 @@ func Register(to executor.Registry, conf Config) error {
 	}
 	a := &api{Config: conf, client: client}
 	to.Handle("controlm_run", a.run, executor.DryRun(), builtin.Args("orders a Control-M folder, or some of its jobs",
-		"ctm* string the server", "folder* string", "jobs string job names, with commas or wildcards (default: all)", "hold boolean", "ignore_criteria boolean", "order_date string",
+		"ctm* string the server", "folder* string", "jobs string job names, with commas or wildcards (default: all)",
+		"hold boolean", "ignore_criteria boolean", "order_date string",
 		"variables object", "wait boolean wait for the jobs to finish"))
 	for verb, done := range map[string]func(*status, int) bool{
 		"hold":  func(s *status, _ int) bool { return bool(s.Held) },

@@ -147,7 +147,8 @@ func (a *api) find(ctx context.Context, o *order, action string) (ids []string, 
 		}
 	}
 	if len(ids) == 0 && (len(all) >= maxJobs || read == 0 && len(all) > 0) {
-		return nil, executor.Final(fmt.Errorf("cannot tell whether an earlier attempt ordered %s/%s among its %d jobs; look for a job with %s=%s, and request the action again if there is none",
+		return nil, executor.Final(fmt.Errorf(
+			"cannot tell whether an earlier attempt ordered %s/%s among its %d jobs; look for a job with %s=%s, and request the action again if there is none",
 			o.Server, o.Folder, len(all), variable, action), builtin.KindOutcomeUnknown)
 	}
 	return ids, nil
@@ -207,7 +208,8 @@ func (p *progress) failure(jobs int) error {
 	if p.blocked > 0 {
 		blocked = fmt.Sprintf(", and %d still wait for a condition in Control-M", p.blocked)
 	}
-	return executor.Final(fmt.Errorf("%d of %d jobs ended not OK: %.500s%s; controlm_rerun runs one again", len(p.failed), jobs, strings.Join(p.failed, ", "), blocked), "ended_not_ok")
+	return executor.Final(fmt.Errorf("%d of %d jobs ended not OK: %.500s%s; controlm_rerun runs one again",
+		len(p.failed), jobs, strings.Join(p.failed, ", "), blocked), "ended_not_ok")
 }
 
 // stuckLooks is how many looks in a row must find a failed run blocked before it is given up:

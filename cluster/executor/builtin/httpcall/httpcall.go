@@ -85,7 +85,8 @@ func Register(to executor.Registry, conf Config) error {
 		return err
 	}
 	to.Handle("http_call", c.call, executor.DryRun(), builtin.Args("sends an HTTP request to an allowed server",
-		"url* string", "method string default GET", "headers object", "json any the body, as application/json", "text string a raw body, in place of json", "expect array the status codes that count as success (default 200 to 299)"))
+		"url* string", "method string default GET", "headers object", "json any the body, as application/json",
+		"text string a raw body, in place of json", "expect array the status codes that count as success (default 200 to 299)"))
 	return nil
 }
 

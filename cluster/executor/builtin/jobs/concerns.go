@@ -7,7 +7,8 @@ import (
 )
 
 // Commands are those that [Register] has handlers for, sorted.
-var Commands = []string{"cancel_job", "drain_worker", "evacuate_worker", "for_each", "quarantine_worker", "restart_job", "resume_worker", "retry_step", "submit_job"}
+var Commands = []string{"cancel_job", "drain_worker", "evacuate_worker", "for_each",
+	"quarantine_worker", "restart_job", "resume_worker", "retry_step", "submit_job"}
 
 // Concerns returns the kind and the ID of what a command is about: by its arguments,
 // else by the entity of its request. The kind is "" when it need not be there yet, the

@@ -106,7 +106,8 @@ func (g *gathering) run(ctx context.Context) (any, error) {
 			failed = append(failed, r.EntityID)
 		}
 	}
-	return &g.result, executor.Final(fmt.Errorf("%d of %d did not succeed: %s", g.result.Failed+g.result.Skipped, len(g.args.Entities), strings.Join(failed, ", ")), "partial")
+	return &g.result, executor.Final(fmt.Errorf("%d of %d did not succeed: %s",
+		g.result.Failed+g.result.Skipped, len(g.args.Entities), strings.Join(failed, ", ")), "partial")
 }
 
 // enough reports whether so many have failed that no further one is asked for.
@@ -128,7 +129,8 @@ func (g *gathering) ask(ctx context.Context, entity string) (entropy.ForEachRepl
 	}
 	correlation := g.of.CorrelationID
 	correlation = cmp.Or(correlation, string(g.of.ID))
-	envelope, err := json.Marshal(entropy.Event{ID: string(entropy.EachID(g.of.ID, entity)), TS: g.of.CreatedAt, Type: entropy.ActionRequestedType, EntityID: entity,
+	envelope, err := json.Marshal(entropy.Event{ID: string(entropy.EachID(g.of.ID, entity)),
+		TS: g.of.CreatedAt, Type: entropy.ActionRequestedType, EntityID: entity,
 		CorrelationID: correlation, CausationID: string(g.of.ID), Source: entropy.Source{System: "entropy"}, Tags: g.of.Tags, Attrs: attrs})
 	if err != nil {
 		return reply, err

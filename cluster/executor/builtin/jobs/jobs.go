@@ -72,7 +72,8 @@ func Register(to executor.Registry, conf Config) error {
 		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
 			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
 		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
-			"entities* array as in printer:7", "action* object command, args and the rest of attrs", "at_once integer how many run at a time (default 10)", "stop_after integer stop requesting after this many failures")},
+			"entities* array as in printer:7", "action* object command, args and the rest of attrs",
+			"at_once integer how many run at a time (default 10)", "stop_after integer stop requesting after this many failures")},
 	} {
 		options := []executor.Option{executor.DryRun(), executor.Repeatable(), x.args}
 		if command == entropy.CommandForEach { // whose actions may be for this executor

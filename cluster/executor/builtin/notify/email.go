@@ -190,8 +190,10 @@ func compose(target *Target, actionID, text string, now time.Time) []byte {
 	}
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "From: %s\r\nTo: %s\r\nSubject: %s\r\nDate: %s\r\nMessage-ID: <%s@entropy.invalid>\r\n", address(target.From), strings.Join(to, ",\r\n "),
-		strings.ReplaceAll(mime.QEncoding.Encode("utf-8", string(subject[:min(len(subject), maxSubject)])), "?= =?", "?=\r\n =?"), now.Format(time.RFC1123Z), actionID)
-	b.WriteString("Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
+		strings.ReplaceAll(mime.QEncoding.Encode("utf-8", string(subject[:min(len(subject), maxSubject)])), "?= =?", "?=\r\n =?"),
+		now.Format(time.RFC1123Z), actionID)
+	b.WriteString(
+		"Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
 	w := quotedprintable.NewWriter(&b)
 	_, _ = w.Write([]byte(text + "\n")) // a buffer takes everything
 	_ = w.Close()

@@ -91,7 +91,8 @@ func Register(to executor.Registry, conf Config) error {
 		return err
 	}
 	to.Handle("notify_supplier", n.notify, executor.DryRun(), builtin.Args("sends a message to a configured target",
-		"to string the target (optional if there is only one)", "supplier string an alias of to", "text string the message", "blocks array Slack blocks", "thread string the ts of the Slack message to reply to", "fields object extra fields for a webhook"))
+		"to string the target (optional if there is only one)", "supplier string an alias of to", "text string the message",
+		"blocks array Slack blocks", "thread string the ts of the Slack message to reply to", "fields object extra fields for a webhook"))
 	return nil
 }
 
@@ -275,7 +276,8 @@ func (n *notifier) slackWebhook(ctx context.Context, target *Target, a *args) (m
 
 // passing are Slack's errors that another attempt may not meet.
 var passing = map[string]string{"ratelimited": builtin.KindOverloaded, "rate_limited": builtin.KindOverloaded, "service_unavailable": builtin.KindUnavailable,
-	"internal_error": builtin.KindUnavailable, "fatal_error": builtin.KindUnavailable, "request_timeout": builtin.KindUnavailable, "team_added_to_org": builtin.KindUnavailable}
+	"internal_error": builtin.KindUnavailable, "fatal_error": builtin.KindUnavailable,
+	"request_timeout": builtin.KindUnavailable, "team_added_to_org": builtin.KindUnavailable}
 
 // slack calls chat.postMessage, which answers 200 with "ok": false for most of what
 // can go wrong. The action's ID goes along as the message's metadata.

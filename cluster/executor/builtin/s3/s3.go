@@ -85,9 +85,11 @@ func Register(to executor.Registry, conf Config) error {
 		fn   func(context.Context, *executor.Task, *minio.Client) (any, error)
 		args executor.Option
 	}{
-		"s3_put":      {s.put, builtin.Args("writes an object", "bucket* string", "key* string", "text string", "base64 string binary content, in place of text", "content_type string")},
-		"s3_copy":     {s.copy, builtin.Args("copies an object", "from* object bucket and key", "to* object bucket and key")},
-		"s3_presence": {s.presence, builtin.Args("checks whether an object exists", "bucket* string", "key* string", "require boolean fail if it does not exist", "min_size integer treat smaller objects as missing (bytes)")},
+		"s3_put": {s.put, builtin.Args("writes an object", "bucket* string", "key* string",
+			"text string", "base64 string binary content, in place of text", "content_type string")},
+		"s3_copy": {s.copy, builtin.Args("copies an object", "from* object bucket and key", "to* object bucket and key")},
+		"s3_presence": {s.presence, builtin.Args("checks whether an object exists", "bucket* string", "key* string",
+			"require boolean fail if it does not exist", "min_size integer treat smaller objects as missing (bytes)")},
 	} {
 		to.Handle(command, func(ctx context.Context, t *executor.Task) (any, error) {
 			ctx, done := context.WithTimeout(ctx, time.Duration(s.Timeout))

@@ -72,7 +72,8 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 				if n := len(x.Attempts); n > 0 {
 					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), cli.Dash(x.Attempts[n-1].Executor)
 				}
-				t.Row(string(x.ID), x.Spec.Command, actionState(x), cli.Dash(x.Target), cli.Dash(x.Tenant), attempt, cli.Age(&x.CreatedAt, now), executor, cli.Shorten(cli.Printable(cli.Dash(cmp.Or(waiting(x), x.Message))), 60))
+				t.Row(string(x.ID), x.Spec.Command, actionState(x), cli.Dash(x.Target), cli.Dash(x.Tenant), attempt,
+					cli.Age(&x.CreatedAt, now), executor, cli.Shorten(cli.Printable(cli.Dash(cmp.Or(waiting(x), x.Message))), 60))
 			}
 			return t
 		})
@@ -135,7 +136,8 @@ func showAction(a *cli.App, info *entropy.ActionInfo) error {
 			} else if x.Late {
 				outcome += ", late"
 			}
-			t.Row(strconv.Itoa(x.Number), cli.Dash(x.Executor), outcome, cli.Stamp(&x.IssuedAt), cli.Stamp(x.StartedAt), cli.Stamp(x.EndedAt), cli.Dash(strings.TrimSpace(x.Kind+" "+x.Error)))
+			t.Row(strconv.Itoa(x.Number), cli.Dash(x.Executor), outcome, cli.Stamp(&x.IssuedAt),
+				cli.Stamp(x.StartedAt), cli.Stamp(x.EndedAt), cli.Dash(strings.TrimSpace(x.Kind+" "+x.Error)))
 		}
 		if err := a.Printf("\n"); err != nil {
 			return err
@@ -201,7 +203,8 @@ func replies(a *cli.App, info *entropy.ActionInfo) error {
 	t := new(cli.Table)
 	t.Row("ENTITY", "STATE", "ACTION", "MESSAGE OR RESULT")
 	for _, x := range r.Replies {
-		t.Row(cli.Printable(x.EntityID), cli.Dash(string(x.State)), cli.Dash(string(x.ActionID)), cli.Shorten(cli.Printable(cli.Dash(cmp.Or(x.Message, string(x.Result)))), 80))
+		t.Row(cli.Printable(x.EntityID), cli.Dash(string(x.State)), cli.Dash(string(x.ActionID)),
+			cli.Shorten(cli.Printable(cli.Dash(cmp.Or(x.Message, string(x.Result)))), 80))
 	}
 	if err := a.Printf("\n"); err != nil {
 		return err
@@ -253,7 +256,8 @@ func actionsCancelCommand(a *cli.App) *cobra.Command {
 		}
 		return ids, page.Next, err
 	}
-	c := &cobra.Command{Use: "cancel ID…", Short: "Cancel actions", Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
+	c := &cobra.Command{Use: "cancel ID…", Short: "Cancel actions",
+		Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
 	actionFilterFlags(c.Flags(), &f)
 	return selectedCommand(a, c, s)
 }

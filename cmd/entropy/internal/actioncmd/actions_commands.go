@@ -19,7 +19,8 @@ descriptions. With NAME, show that command's arguments. Executors supply the
 descriptions; a command without one is still listed.`
 
 func actionsCommandsCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "commands [NAME]", Short: "List the available commands and their arguments", Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
+	c := &cobra.Command{Use: "commands [NAME]", Short: "List the available commands and their arguments",
+		Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
 		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		all, err := service.Commands(ctx)
@@ -38,7 +39,8 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 		}
 		i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == args[0] })
 		if i < 0 {
-			return entropy.Errorf(entropy.CodeNotFound, "no executor provides the command %q", args[0]).WithHint("list the available commands with: entropy actions commands")
+			return entropy.Errorf(entropy.CodeNotFound, "no executor provides the command %q", args[0]).
+				WithHint("list the available commands with: entropy actions commands")
 		}
 		return a.One(all[i], func() error { return showCommand(a, &all[i]) })
 	})

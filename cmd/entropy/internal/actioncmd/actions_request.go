@@ -67,7 +67,8 @@ func actionsRequestCommand(a *cli.App) *cobra.Command {
 
 // register adds the flags that say what is to be done.
 func (f *requestFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.entity, "entity", "", "target `ENTITY`, such as job:abc123 (built-in job commands also take a number or name); actions on the same entity run in order")
+	s.StringVar(&f.entity,
+		"entity", "", "target `ENTITY`, such as job:abc123 (built-in job commands also take a number or name); actions on the same entity run in order")
 	s.StringSliceVar(&f.each, "each", nil, "run the command for each `ENTITY` in this comma-separated list and collect the results")
 	s.IntVar(&f.atOnce, "at-once", 0, "with --each, run at most `N` at a time (default 10)")
 	s.StringVar(&f.tenant, "tenant", "", "`TENANT` that owns the action")

@@ -17,7 +17,8 @@ Unless you set --correlation-id, each action has the correlation ID schedule:NAM
 func actionsScheduleCommand(a *cli.App) *cobra.Command {
 	var f schedulecmd.Flags
 	var request requestFlags
-	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Request an action on a cron schedule", Long: actionsScheduleLong, Args: cli.Argument(2, 2, "the schedule's name or its command"),
+	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Request an action on a cron schedule",
+		Long: actionsScheduleLong, Args: cli.Argument(2, 2, "the schedule's name or its command"),
 		Example: `  entropy actions schedule reboot-printers restart_printer --cron "0 6 * * 1" --zone Europe/Berlin --each printer:1,printer:2`}
 	f.Register(c.Flags())
 	request.register(c.Flags())

@@ -63,7 +63,8 @@ func actionStatsTable(all []entropy.ActionStats) *cli.Table {
 		if s.SuccessRate != nil {
 			success = fmt.Sprintf("%.1f%%", 100**s.SuccessRate)
 		}
-		t.Row(cli.Printable(s.Command), cli.Dash(cli.Printable(s.Tenant)), n(s.Requested), n(s.Open), n(s.Succeeded), n(s.Failed), n(s.Canceled), success, n(s.Retries),
+		t.Row(cli.Printable(s.Command), cli.Dash(cli.Printable(s.Tenant)), n(s.Requested),
+			n(s.Open), n(s.Succeeded), n(s.Failed), n(s.Canceled), success, n(s.Retries),
 			meanTime(s.MTTA), meanTime(s.MTTR), cli.Shorten(cli.Printable(cli.Dash(strings.Join(errs, ", "))), 60))
 	}
 	return t

@@ -46,7 +46,8 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 			t := new(cli.Table)
 			t.Row("ID", "COMMAND", "ENTITY", "REASON", "STATE", "AGE", "MESSAGE")
 			for _, d := range all {
-				t.Row(d.ID, cli.Dash(d.Command+d.Subject), cli.Dash(d.Target), d.Reason, string(d.State), cli.Age(&d.At, now), cli.Shorten(cli.Printable(cli.Dash(d.Message)), 80))
+				t.Row(d.ID, cli.Dash(d.Command+d.Subject), cli.Dash(d.Target), d.Reason, string(d.State),
+					cli.Age(&d.At, now), cli.Shorten(cli.Printable(cli.Dash(d.Message)), 80))
 			}
 			return t
 		})

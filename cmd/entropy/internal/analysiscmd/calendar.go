@@ -81,7 +81,8 @@ func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entro
 	}
 	unchanged := !slices.ContainsFunc(all, func(m entropy.EntropyMute) bool { return !has(before, m.ID) })
 	for _, m := range before {
-		if m.Entity == like.Entity && m.Step == like.Step && !has(all, m.ID) && slices.ContainsFunc(c.UIDs, func(uid string) bool { return uid != "" && prefix+uid == m.Event }) {
+		if m.Entity == like.Entity && m.Step == like.Step && !has(all, m.ID) &&
+			slices.ContainsFunc(c.UIDs, func(uid string) bool { return uid != "" && prefix+uid == m.Event }) {
 			if err := service.Unmute(ctx, m.ID); err != nil {
 				return err
 			}

@@ -21,11 +21,13 @@ var (
 
 // Other usual names.
 var (
-	timeNames   = lazyregexp.New(`(?i)(^|[._: -])(ts|at|when|begun|created)|time|date|zeit|datum`)
-	stepNames   = lazyregexp.New(`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt|task)([._ -]|$)|status|activity`)
+	timeNames = lazyregexp.New(`(?i)(^|[._: -])(ts|at|when|begun|created)|time|date|zeit|datum`)
+	stepNames = lazyregexp.New(
+		`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt|task)([._ -]|$)|status|activity`)
 	caseNames   = lazyregexp.New(`(?i)case|order|ticket|trace|session|correlation|request|run|job|batch|invoice|parcel|shipment|patient|auftrag`)
 	idNames     = lazyregexp.New(`(?i:([._ -]|^)(id|no|nr|number))$|[a-z]I[Dd]$`)
-	entityNames = lazyregexp.New(`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
+	entityNames = lazyregexp.New(
+		`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
 )
 
 var (
@@ -235,7 +237,8 @@ func (l *looked) guessTime() string {
 			return nil
 		}
 		joined := clock >= 0 && f.dates == f.filled
-		return []int{max(f.varies(cases), one(joined)), one(f.dates < f.filled || joined), rank(f.Name, standardTimes), one(timeNames().MatchString(f.Name)), f.Values}
+		return []int{max(f.varies(cases), one(joined)), one(f.dates < f.filled || joined),
+			rank(f.Name, standardTimes), one(timeNames().MatchString(f.Name)), f.Values}
 	})
 	f := l.used("time")
 	switch {

@@ -131,7 +131,8 @@ func drawHistogram(b *strings.Builder, rows []entropy.EntropyRange, width int) {
 	fmt.Fprintf(b, "%*s  %-*s  %s\n", labelWidth, "", n+number, "normal", "now")
 	for _, r := range rows {
 		normal := cli.Bar(r.Normal, most, n)
-		fmt.Fprintf(b, "%*s %4.0f%% %s%s %4.0f%% %s\n", labelWidth, label(r), 100*r.Normal, normal, strings.Repeat(" ", n-len([]rune(normal))), 100*r.Now, cli.Bar(r.Now, most, n))
+		fmt.Fprintf(b, "%*s %4.0f%% %s%s %4.0f%% %s\n", labelWidth, label(r), 100*r.Normal,
+			normal, strings.Repeat(" ", n-len([]rune(normal))), 100*r.Now, cli.Bar(r.Now, most, n))
 	}
 }
 

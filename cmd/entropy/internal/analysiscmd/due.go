@@ -87,7 +87,8 @@ func dueTable(runs []entropy.EntropyDue, zone *time.Location) *cli.Table {
 		if r.Pooled {
 			runs += ", all days"
 		}
-		t.Row(r.EntityID, r.Step, r.Status, r.DueAt.In(zone).Format("Mon 2006-01-02 15:04"), r.From.In(zone).Format("15:04"), r.Until.In(zone).Format("15:04"), ran, runs)
+		t.Row(r.EntityID, r.Step, r.Status, r.DueAt.In(zone).Format("Mon 2006-01-02 15:04"),
+			r.From.In(zone).Format("15:04"), r.Until.In(zone).Format("15:04"), ran, runs)
 	}
 	return t
 }

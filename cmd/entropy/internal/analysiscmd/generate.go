@@ -172,7 +172,8 @@ ten others are missing.`
 func scoreGeneratedCommand(a *cli.App) *cobra.Command {
 	var seeds []int
 	var sigma float64
-	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on synthetic events with known faults", Long: scoreGeneratedLong, Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on synthetic events with known faults",
+		Long: scoreGeneratedLong, Args: cli.Argument(0, 0, "")}
 	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "random `SEEDS`, one stream for each")
 	c.Flags().Float64Var(&sigma, "sigma", 0.5, "standard deviation of the logarithm of step durations")
 	return a.Command(c, func(context.Context, []string) error {
@@ -189,10 +190,12 @@ func scoreGeneratedCommand(a *cli.App) *cobra.Command {
 
 func trialTable(results []trial.Result) *cli.Table {
 	t := new(cli.Table)
-	t.Row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "FALSE MISSING PER 1,000")
+	t.Row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME",
+		"LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "FALSE MISSING PER 1,000")
 	row := func(name string, r trial.Result) {
 		t.Row(name, strconv.Itoa(r.Events), strconv.Itoa(r.FalseAlarms), cli.Decimal(r.PerThousand, 2), strconv.Itoa(r.InTime)+" of "+strconv.Itoa(r.Doubled),
-			cli.Decimal(r.LatePrecision, 3), cli.Decimal(r.LateRecall, 3), cli.Decimal(r.MissingRecall, 3), cli.Decimal(r.MissingMost, 2), cli.Decimal(r.FalselyMissing, 2))
+			cli.Decimal(r.LatePrecision, 3), cli.Decimal(r.LateRecall, 3), cli.Decimal(r.MissingRecall, 3),
+			cli.Decimal(r.MissingMost, 2), cli.Decimal(r.FalselyMissing, 2))
 	}
 	for _, r := range results {
 		row(strconv.FormatUint(r.Seed, 10), r)

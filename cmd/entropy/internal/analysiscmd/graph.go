@@ -84,7 +84,8 @@ func graphOf(ctx context.Context, a *cli.App, kind, events string, nodes, edges 
 	an.Advance(newest.AddDate(1, 0, 0)) // the file is all there is: what is open has ended
 	g, ok := an.Graph(kind)
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "the events contain no case of kind %q", kind).WithHint("kinds with cases: %s; a case is a set of events with the same correlation_id", kindWords(an))
+		return nil, entropy.Errorf(entropy.CodeNotFound, "the events contain no case of kind %q", kind).
+			WithHint("kinds with cases: %s; a case is a set of events with the same correlation_id", kindWords(an))
 	}
 	return graph.Bound(g, nodes, edges), nil
 }

@@ -57,7 +57,8 @@ func importCommand(a *cli.App) *cobra.Command {
 	f.StringVar(&o.columns.step, "step", "", "`FIELD` with the name of the step")
 	f.StringVar(&o.columns.of, "case", "", "`FIELD` with the case ID, which the steps of one run share")
 	f.StringVar(&o.columns.entity, "entity", "", "`FIELD` with the entity, such as a host or a supplier")
-	f.StringToStringVar(&o.times, "times", nil, "how to parse ambiguous timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
+	f.StringToStringVar(&o.times, "times", nil,
+		"how to parse ambiguous timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
 	f.BoolVar(&look, "look", false, "preview the file's format, fields and events without importing it")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if look {
@@ -316,6 +317,7 @@ func (b *batch) send(ctx context.Context) error {
 		return entropy.Errorf(entropy.CodeInvalid, "the first %d records are all invalid: %s", len(results), results[0].Reason).
 			WithHint("the rest was not sent; preview the file with: entropy import --look FILE; discard all dead letters with: entropy ledger dead drop --all")
 	}
-	b.next, b.size, b.most = entropy.IngestRequest{Items: b.next.Items[:0], Lines: b.next.Lines[:0], Equal: b.next.Equal[:0], Wrong: b.next.Wrong[:0]}, 0, entropy.MaxIngest
+	b.next, b.size, b.most = entropy.IngestRequest{Items: b.next.Items[:0],
+		Lines: b.next.Lines[:0], Equal: b.next.Equal[:0], Wrong: b.next.Wrong[:0]}, 0, entropy.MaxIngest
 	return err
 }

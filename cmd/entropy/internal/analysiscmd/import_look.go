@@ -231,7 +231,8 @@ func interpret(a *cli.App, l *looked, o *importing, name string, all []json.RawM
 	if l.columns = c; o.times["first"] == "" && o.times["format"] == "" {
 		l.first = l.order()
 	}
-	config := ingest.Config{Times: ingest.Times{First: cmp.Or(o.times["first"], l.first), Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
+	config := ingest.Config{Times: ingest.Times{First: cmp.Or(o.times["first"], l.first), Zone: o.times["zone"],
+		Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
 		err := (&importing{columns: c, times: o.times}).try(name, all[0], a.Now())
 		return cli.Usagef("%s: %v", name, err).WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")

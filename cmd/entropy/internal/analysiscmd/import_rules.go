@@ -29,7 +29,8 @@ func ReadImportRules(file string) (ingest.Config, error) {
 			return ready, nil
 		}
 		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "no such file") {
-			return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("pass a rules file, or a built-in rule set: %s", strings.Join(ingest.ReadyNames(), ", "))
+			return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).
+				WithHint("pass a rules file, or a built-in rule set: %s", strings.Join(ingest.ReadyNames(), ", "))
 		}
 		return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}

@@ -29,7 +29,8 @@ func learn(a *cli.App, file string, cfg analyzer.Config) (*analyzer.Analyzer, ti
 			err = errors.New(r.Wrong)
 		}
 		if err != nil {
-			return cli.Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line must be one JSON event envelope; to convert other formats, see docs/analysis/importing-events.md")
+			return cli.Usagef("%s, line %d: %v", file, r.Line, err).
+				WithHint("each line must be one JSON event envelope; to convert other formats, see docs/analysis/importing-events.md")
 		}
 		o, ok := analyzer.FromEvent(&e)
 		if !ok || e.TS.IsZero() {
@@ -66,7 +67,8 @@ func learn(a *cli.App, file string, cfg analyzer.Config) (*analyzer.Analyzer, ti
 			line, other, h.Skewed, h.Duplicates, h.Reordered)
 	}
 	if learned == 0 {
-		return nil, newest, cli.Usagef("%s contains no events that the analyzer can learn from", file).WithHint("an event needs entity_id, event_type and ts, and its type must not start with %s", analyzer.OwnPrefix)
+		return nil, newest, cli.Usagef("%s contains no events that the analyzer can learn from", file).
+			WithHint("an event needs entity_id, event_type and ts, and its type must not start with %s", analyzer.OwnPrefix)
 	}
 	return an, newest, nil
 }

@@ -75,7 +75,8 @@ func stepsTable(all []entropy.StepCounts) *cli.Table {
 func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
 	var f entropy.StepFilter
 	c := &cobra.Command{Use: "transitions", Short: "Count the transitions between steps", Args: cli.Argument(0, 0, ""),
-		Long: "Count how often one step followed another within a case (correlation_id), by entity. An\nevent that is older than the latest event of its case does not count as a transition.", Example: "  entropy ledger transitions --entity 'job:*'"}
+		Long: "Count how often one step followed another within a case (correlation_id), by entity. " +
+			"An\nevent that is older than the latest event of its case does not count as a transition.", Example: "  entropy ledger transitions --entity 'job:*'"}
 	read := stepFlags(c, &f)
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := read(); err != nil {

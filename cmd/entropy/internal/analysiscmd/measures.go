@@ -19,10 +19,11 @@ type measures struct {
 var standardDurations = []string{"latency_ms", "duration_ms", "latency_sec"}
 
 var (
-	outcomeNames  = lazyregexp.New(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
-	exitNames     = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
-	troubleNames  = lazyregexp.New(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
-	outcomeWords  = lazyregexp.New(`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
+	outcomeNames = lazyregexp.New(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
+	exitNames    = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
+	troubleNames = lazyregexp.New(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
+	outcomeWords = lazyregexp.New(
+		`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
 	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
 	millisNames   = lazyregexp.New(`(?i:(^|[._ (-])(ms|millis|milliseconds)\)?)$|[a-z]M(s|illis)$`)
 	otherUnits    = lazyregexp.New(`(?i)(^|[._ (-])(ns|us|m|mins?|minutes|h|hours|d|days)\)?$|(^|[._ -])per[._ -]`)

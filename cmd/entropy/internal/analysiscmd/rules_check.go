@@ -36,7 +36,8 @@ func rulesCheckCommand(a *cli.App) *cobra.Command {
 	var files fileFlags
 	c := &cobra.Command{Use: "check FILE | -", Short: "Validate a rules file and show what it would do", Long: rulesCheckLong,
 		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: cli.Argument(1, 1, "a rules file")}
-	c.Flags().StringVar(&against, "against", "", "test against the events in `FILE`: JSON Lines, CSV or XES (may be gzipped), or - for JSON Lines on standard input")
+	c.Flags().StringVar(&against,
+		"against", "", "test against the events in `FILE`: JSON Lines, CSV or XES (may be gzipped), or - for JSON Lines on standard input")
 	files.register(c.Flags(), "--against")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if args[0] == "-" && against == "-" {
@@ -88,7 +89,8 @@ func drawRehearsal(a *cli.App, out *rule.Rehearsal, n int) error {
 		if s.Because != "" {
 			would += " (" + s.Because + ")"
 		}
-		t.Row(cli.Stamp(&s.At), s.Rule, would, s.Command, s.Target, cli.Dash(cli.Shorten(string(s.Args), 60)), fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits))
+		t.Row(cli.Stamp(&s.At), s.Rule, would, s.Command, s.Target, cli.Dash(cli.Shorten(string(s.Args), 60)),
+			fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits))
 	}
 	if err := a.Printf("%d anomalies, %d suggestions or actions\n\n", n, len(out.Suggestions)); err != nil {
 		return err
@@ -131,7 +133,8 @@ func sampleRows() []rule.Row {
 	add("order:8", "packed", "unseen", "", "order-8", 14)
 	add("order:*", "*", "transition", "changed", "", 40)
 	add("queue:default", "claimed", "location", "slower", "", 35)
-	for _, peer := range [][3]string{{"worker:w2", entropy.ChannelFailing, "worse"}, {"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", entropy.ChannelStuck, "slower"}} {
+	for _, peer := range [][3]string{{"worker:w2", entropy.ChannelFailing, "worse"},
+		{"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", entropy.ChannelStuck, "slower"}} {
 		add(peer[0], "attempt", peer[1], peer[2], "", 27)
 		rows[len(rows)-1].Event.Tags = map[string]string{"tenant": entropy.DefaultTenant, "restart": "true", "assignment": "a1"}
 	}

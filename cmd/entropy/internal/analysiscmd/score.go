@@ -139,7 +139,8 @@ Precision, recall and F1 are computed over all logs together.`
 
 func scoreDriftCommand(a *cli.App) *cobra.Command {
 	var truth []int
-	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score process drift detection on event logs", Long: scoreDriftLong, Args: cli.Argument(1, -1, "a log file")}
+	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…",
+		Short: "Score process drift detection on event logs", Long: scoreDriftLong, Args: cli.Argument(1, -1, "a log file")}
 	c.Flags().IntSliceVar(&truth, "truth", nil, "zero-based indices of the `CASES` at which each log really changes")
 	return a.Command(c, func(_ context.Context, args []string) error {
 		s := driftScore{Tolerance: score.Tolerance}

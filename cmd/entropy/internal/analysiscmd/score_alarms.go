@@ -84,7 +84,8 @@ func scorePublished(a *cli.App, dir string) (all []alarmScore, err error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, cli.Usagef("%s contains none of the published data sets", dir).WithHint("add nab/, cdrift/ or hdfs/hdfs_2pct_timed.tsv.gz; their sources are listed in docs/analysis/accuracy.md")
+		return nil, cli.Usagef("%s contains none of the published data sets", dir).
+			WithHint("add nab/, cdrift/ or hdfs/hdfs_2pct_timed.tsv.gz; their sources are listed in docs/analysis/accuracy.md")
 	}
 	return all, nil
 }
@@ -195,6 +196,7 @@ func scoreQuietMonths(seeds []int) alarmScore {
 		days += d
 	}
 	rate := func(k int) float64 { return 1000 * float64(alarms[k]) / max(1, days) }
-	return alarmScore{Set: fmt.Sprintf("%d generated, nothing wrong", len(seeds)), Measure: "false alarms in 1,000 series-days", Quiet: rate(trial.Quiet), Sensitive: rate(trial.Sensitive),
+	return alarmScore{Set: fmt.Sprintf("%d generated, nothing wrong", len(seeds)),
+		Measure: "false alarms in 1,000 series-days", Quiet: rate(trial.Quiet), Sensitive: rate(trial.Sensitive),
 		Detail: fmt.Sprintf("%d and %d in %.0f series-days", alarms[0], alarms[1], days)}
 }

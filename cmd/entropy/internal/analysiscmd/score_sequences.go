@@ -45,7 +45,8 @@ that did not see it, and the result is scaled to --normals cases.`
 func scoreSequencesCommand(a *cli.App) *cobra.Command {
 	var train, normal, abnormal string
 	var normals int
-	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the detection of abnormal cases", Long: scoreSequencesLong, Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F",
+		Short: "Score the detection of abnormal cases", Long: scoreSequencesLong, Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&train, "train", "", "`FILE` of normal cases to train on (required)")
 	c.Flags().StringVar(&normal, "normal", "", "`FILE` of normal cases to test (default: estimate from the training cases)")
 	c.Flags().StringVar(&abnormal, "abnormal", "", "`FILE` of abnormal cases to test (required)")
@@ -53,7 +54,8 @@ func scoreSequencesCommand(a *cli.App) *cobra.Command {
 	cli.HideDefault(c.Flags(), "normals")
 	return a.Command(c, func(context.Context, []string) error {
 		if train == "" || abnormal == "" || normals < 0 {
-			return cli.Usagef("--train and --abnormal are required, and --normals must not be negative").WithHint("name the three files: entropy score sequences --train TRAIN --normal NORMAL --abnormal ABNORMAL")
+			return cli.Usagef("--train and --abnormal are required, and --normals must not be negative").
+				WithHint("name the three files: entropy score sequences --train TRAIN --normal NORMAL --abnormal ABNORMAL")
 		}
 		s, err := scoreSequences(train, normal, abnormal, normals)
 		if err != nil {

@@ -58,7 +58,8 @@ func suggestionsShowCommand(a *cli.App) *cobra.Command {
 		}
 		i := slices.IndexFunc(all, func(s entropy.Suggestion) bool { return s.ID == args[0] })
 		if i < 0 {
-			return entropy.Errorf(entropy.CodeNotFound, "suggestion %q not found among the newest %d", args[0], entropy.MaxBatch).WithHint("list the suggestions with: entropy suggestions ls")
+			return entropy.Errorf(entropy.CodeNotFound, "suggestion %q not found among the newest %d", args[0], entropy.MaxBatch).
+				WithHint("list the suggestions with: entropy suggestions ls")
 		}
 		s, action := &all[i], ""
 		if s.State == entropy.SuggestionRequested {
@@ -77,7 +78,8 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
 	for i := range all {
 		s := &all[i]
 		mode, state, command := suggestionWords(s)
-		t.Row(s.ID, cli.Age(&s.At, now), s.Rule, mode, state, command, s.Target, cli.Decimal(s.Bits, 0), cli.Dash(cli.Shorten(s.Reason, 60)), cli.Dash(cli.Shorten(s.Benefit, 60)))
+		t.Row(s.ID, cli.Age(&s.At, now), s.Rule, mode, state, command, s.Target, cli.Decimal(s.Bits, 0),
+			cli.Dash(cli.Shorten(s.Reason, 60)), cli.Dash(cli.Shorten(s.Benefit, 60)))
 	}
 	return t
 }

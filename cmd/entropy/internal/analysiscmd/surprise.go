@@ -37,10 +37,12 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List detected anomalies", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`, or KIND: for a whole kind")
 	c.Flags().StringVar(&f.Step, "step", "", "filter by `STEP`")
-	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing")
+	c.Flags().StringVar(&f.Channel, "channel", "",
+		"filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing")
 	c.Flags().StringVar(&since, "since", "", "only anomalies detected since `TIME`: RFC 3339, or a duration ago such as 24h")
 	c.Flags().BoolVar(&f.Open, "open", false, "only anomalies that have not ended")
-	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "include rare findings that are seldom faults: paths that fewer than 1 in 32 cases take, and outliers that occur every few days")
+	c.Flags().BoolVar(&f.Sensitive, "sensitive", false,
+		"include rare findings that are seldom faults: paths that fewer than 1 in 32 cases take, and outliers that occur every few days")
 	c.Flags().BoolVar(&single, "all", false, "include muted anomalies, and single late or missing events that arrived in the end (1 in 1,000 is late by chance)")
 	c.Flags().BoolVar(&each, "each", false, "do not group anomalies that seem to share a cause; -o json never groups them")
 	c.Flags().BoolVar(&f.Recent, "recent", false, "sort by time, newest first")
@@ -110,7 +112,8 @@ func others(g *entropy.DeviationGroup) string {
 	case g.Cases > 1:
 		return fmt.Sprintf("; %d similar cases from %s to %s", g.Cases, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	case g.Entities > 1:
-		return fmt.Sprintf("; %d similar entities from %s to %s (--each names them)", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+		return fmt.Sprintf("; %d similar entities from %s to %s (--each names them)",
+			g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	}
 	return fmt.Sprintf("; %d times from %s to %s", g.Count, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 }
@@ -131,7 +134,8 @@ func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService
 	}
 	for _, s := range st.Sources {
 		if s.Silent {
-			a.Notef("source %s has been silent since %s, longer than ever before; its events are not reported as late until it resumes", cli.Printable(s.System), cli.Stamp(&s.Heard))
+			a.Notef("source %s has been silent since %s, longer than ever before; its events are not reported as late until it resumes",
+				cli.Printable(s.System), cli.Stamp(&s.Heard))
 		}
 	}
 }
@@ -230,7 +234,8 @@ func deviationTable(all []entropy.DeviationGroup) *cli.Table {
 		if len(d.Why) > 0 {
 			why = d.Why[0]
 		}
-		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 180)+adoption(d)+others(&all[i]))
+		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d),
+			d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 180)+adoption(d)+others(&all[i]))
 	}
 	return t
 }

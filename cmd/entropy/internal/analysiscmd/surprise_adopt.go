@@ -14,7 +14,8 @@ command, a change becomes the baseline once it has lasted for days.`
 
 func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Accept a step's current behavior as normal", Long: surpriseAdoptLong, Args: cli.Argument(2, 2, "the entity or the step"),
+	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Accept a step's current behavior as normal",
+		Long: surpriseAdoptLong, Args: cli.Argument(2, 2, "the entity or the step"),
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason")
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {

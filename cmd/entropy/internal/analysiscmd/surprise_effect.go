@@ -18,8 +18,10 @@ change means that events became less surprising.`
 func surpriseEffectCommand(a *cli.App) *cobra.Command {
 	var q entropy.EffectQuery
 	var at string
-	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action", Long: effectLong, Args: cli.Argument(0, 1, "an action's ID"),
-		Example: "  entropy surprise effect 0198c0de-0000-7000-8000-000000000002\n  entropy surprise effect --at 2026-01-31T16:42:00Z --kind supplier --before 6h --after 6h"}
+	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action",
+		Long: effectLong, Args: cli.Argument(0, 1, "an action's ID"),
+		Example: "  entropy surprise effect 0198c0de-0000-7000-8000-000000000002\n  entropy " +
+			"surprise effect --at 2026-01-31T16:42:00Z --kind supplier --before 6h --after 6h"}
 	c.Flags().StringVar(&at, "at", "", "compare around `TIME` instead of an action: RFC 3339, or a duration ago")
 	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "affected entity `KINDS` (default: the kind of the action's target, or all)")
 	cli.DurationVar(c.Flags(), &q.Before, "before", time.Hour, "length of the period before")

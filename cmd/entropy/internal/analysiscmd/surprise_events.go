@@ -43,9 +43,11 @@ func (f *fileFlags) register(s *pflag.FlagSet, with string) {
 	s.StringVar(&f.how.columns.of, "case-column", "", with+"`FIELD` with the case ID, or none (default: detected)")
 	s.StringVar(&f.how.columns.entity, "entity-column", "", with+"`FIELD` with the entity, or none (default: detected)")
 	s.StringVar(&f.how.columns.outcome, "outcome-column", "", with+"`FIELD` that says whether a run succeeded, or none (default: detected)")
-	s.StringVar(&f.how.columns.duration, "duration-column", "", with+"`FIELD` with the duration in seconds (milliseconds if its name ends in _ms), or a second timestamp, or none (default: detected)")
+	s.StringVar(&f.how.columns.duration, "duration-column", "", with+
+		"`FIELD` with the duration in seconds (milliseconds if its name ends in _ms), or a second timestamp, or none (default: detected)")
 	s.StringVar(&f.how.columns.value, "value-column", "", with+"`FIELD` with a number to watch instead of the duration, or none (default: detected)")
-	s.StringToStringVar(&f.how.times, "times", nil, with+"how to parse timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
+	s.StringToStringVar(&f.how.times, "times", nil,
+		with+"how to parse timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
 	s.StringVar(&f.how.separator, "separator", "", with+"`CHARACTER` between the cells of a table, or tab (default: detected)")
 	s.StringVar(&f.how.encoding, "encoding", "", with+"character `ENCODING`, such as windows-1252 (default: detected)")
 }
@@ -86,7 +88,8 @@ func (f *fileFlags) noAllClear() error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeInternal, "the result is inconclusive: nothing was found, but %s", cli.Printable(strings.Join(f.doubts, "; "))).
-		WithHint("name the columns with --time-column, --step-column, --case-column, --entity-column, --outcome-column, --duration-column or --value-column (all but the first accept none), describe the dates with --times, or correct the skipped records")
+		WithHint("name the columns with --time-column, --step-column, --case-column, --entity-column, --outcome-column, " +
+			"--duration-column or --value-column (all but the first accept none), describe the dates with --times, or correct the skipped records")
 }
 
 // analyze learns from the files that the flags name, all their events in order of time.
@@ -120,7 +123,8 @@ func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 		taken += n
 	}
 	if taken == 0 {
-		return nil, cli.Usagef("%s contains no valid events", strings.Join(f.files, ", ")).WithHint("preview it with: entropy import --look FILE; then map its fields with --normalize")
+		return nil, cli.Usagef("%s contains no valid events", strings.Join(f.files, ", ")).
+			WithHint("preview it with: entropy import --look FILE; then map its fields with --normalize")
 	}
 	drain()
 	o.Finish()

@@ -23,7 +23,8 @@ of that kind are used. With --events, all cases in the file are used, including 
 
 func surpriseVariantsCommand(a *cli.App) *cobra.Command {
 	var most int
-	c := &cobra.Command{Use: "variants [KIND]", Short: "Show the durations, bottlenecks and variants of cases", Long: variantsLong, Args: cli.Argument(0, 1, "a kind of entities, or one of them"),
+	c := &cobra.Command{Use: "variants [KIND]", Short: "Show the durations, bottlenecks and variants of cases",
+		Long: variantsLong, Args: cli.Argument(0, 1, "a kind of entities, or one of them"),
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
 	var offline offlineFlags
 	offline.register(c.Flags())
@@ -80,7 +81,8 @@ func fileCases(a *cli.App, offline *offlineFlags, entity string, most int) (entr
 		}
 	}
 	if len(ids) == 0 {
-		return entropy.EntropyCases{}, cli.Usagef("the file contains no matching cases").WithHint("a case is a set of events with the same correlation_id; map that field with --normalize")
+		return entropy.EntropyCases{}, cli.Usagef("the file contains no matching cases").
+			WithHint("a case is a set of events with the same correlation_id; map that field with --normalize")
 	}
 	cases := make([]paths.Case, len(ids))
 	for i, all := range steps {
@@ -105,7 +107,8 @@ func drawCases(a *cli.App, x *entropy.EntropyCases) error {
 		if w.Share < 0.005 {
 			break
 		}
-		waits.Row(cli.Decimal(100*w.Share, 1)+" %", cli.Bar(w.Share, 1, 20), cli.Shorten(cli.Printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
+		waits.Row(cli.Decimal(100*w.Share, 1)+" %", cli.Bar(w.Share, 1, 20),
+			cli.Shorten(cli.Printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
 	}
 	if err := waits.Write(a.Stdout); err != nil {
 		return err
@@ -118,7 +121,8 @@ func drawCases(a *cli.App, x *entropy.EntropyCases) error {
 		if v.Waits != "" {
 			longest = cli.Shorten(cli.Printable(v.Waits), 40) + " (" + words(v.Waiting) + ")"
 		}
-		t.Row(cli.Decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50), words(v.P90), longest, cli.Shorten(cli.Printable(strings.Join(v.Steps, " → ")), 100))
+		t.Row(cli.Decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50),
+			words(v.P90), longest, cli.Shorten(cli.Printable(strings.Join(v.Steps, " → ")), 100))
 	}
 	if err := a.Printf("\n"); err != nil {
 		return err

@@ -36,7 +36,8 @@ func busPermissionsCommand(a *cli.App) *cobra.Command {
   entropy control --nats nats://control:$PASSWORD_CONTROL@nats.example.com:4222`,
 		Args: cobra.ArbitraryArgs,
 	}
-	c.Flags().StringSliceVar(&sources, "nats-source", nil, "let sources publish on events.normalized.`TOKEN`.>, like the same flag of entropy control (repeatable)")
+	c.Flags().StringSliceVar(&sources, "nats-source", nil,
+		"let sources publish on events.normalized.`TOKEN`.>, like the same flag of entropy control (repeatable)")
 	return a.Command(c, func(ctx context.Context, args []string) (err error) {
 		var specs []entropy.TokenSpec
 		if len(args) > 0 {

@@ -43,7 +43,8 @@ func caShowCommand(a *cli.App) *cobra.Command {
 		path := filepath.Join(data, identity.CACertFile)
 		b, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return entropy.Errorf(entropy.CodeNotFound, "%s does not exist", path).WithHint("pass the control plane's data directory with --data; the CA is created when the control plane first starts")
+			return entropy.Errorf(entropy.CodeNotFound, "%s does not exist", path).
+				WithHint("pass the control plane's data directory with --data; the CA is created when the control plane first starts")
 		}
 		if err != nil {
 			return err

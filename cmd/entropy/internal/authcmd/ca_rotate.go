@@ -82,7 +82,8 @@ func noteCertificates(ctx context.Context, a *cli.App, started bool) error {
 	if started {
 		when = "stop working when the rotation finishes"
 	}
-	a.Notef("warning: certificate files that ca issue wrote before this rotation started %s, and must be issued again. These have client certificates: %s", when, strings.Join(holders, ", "))
+	a.Notef("warning: certificate files that ca issue wrote before this rotation started %s, and must be issued again. These have client certificates: %s",
+		when, strings.Join(holders, ", "))
 	return nil
 }
 

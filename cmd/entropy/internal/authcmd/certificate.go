@@ -58,7 +58,8 @@ func caIssueCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return a.One(issued, func() error {
-			return a.Printf("wrote %s, %s and %s; valid until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
+			return a.Printf("wrote %s, %s and %s; valid until %s\n", files.KeyFile, files.CertFile,
+				filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
 		})
 	})
 }

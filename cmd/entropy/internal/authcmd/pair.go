@@ -58,7 +58,8 @@ func pairTable(pairings []entropy.Pairing, now time.Time) *cli.Table {
 		if p.Confirmed {
 			confirmed = "yes"
 		}
-		t.Row(cli.Printable(p.Check), cli.Printable(string(p.Worker)), cli.Printable(cli.Dash(p.Hostname)), cli.Printable(p.Address), cli.Age(&p.StartedAt, now), confirmed)
+		t.Row(cli.Printable(p.Check), cli.Printable(string(p.Worker)), cli.Printable(cli.Dash(p.Hostname)),
+			cli.Printable(p.Address), cli.Age(&p.StartedAt, now), confirmed)
 	}
 	return t
 }

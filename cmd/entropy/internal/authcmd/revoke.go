@@ -30,12 +30,14 @@ directory still exists, it holds the shared gossip key, so run entropy members r
 
 // RemoveWorkerCommand returns the command "worker rm".
 func RemoveWorkerCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Revoke a worker's access and free its name", Long: removeWorkerLong, Args: cli.Argument(1, 1, "a worker's name")}
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Revoke a worker's access and free its name",
+		Long: removeWorkerLong, Args: cli.Argument(1, 1, "a worker's name")}
 	return endWorkerCommand(a, c, cli.Client.RemoveWorker, "revoked %s on host %s and freed its name; next: entropy members rotate-key\n")
 }
 
 // endWorkerCommand makes c call end, and print the worker's name and host with a format.
-func endWorkerCommand(a *cli.App, c *cobra.Command, end func(cli.Client, context.Context, entropy.WorkerID) (entropy.RevokedWorker, error), format string) *cobra.Command {
+func endWorkerCommand(a *cli.App, c *cobra.Command,
+	end func(cli.Client, context.Context, entropy.WorkerID) (entropy.RevokedWorker, error), format string) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err

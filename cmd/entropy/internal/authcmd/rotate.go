@@ -59,7 +59,8 @@ func printRotation(a *cli.App, r entropy.KeyRotation) error {
 		return a.Printf("the new key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
 	}
 	if len(r.Behind) > 0 {
-		a.Notef("%s did not confirm in time; until they fetch the new key, their gossip is rejected and only lease expiry detects their failure", workerNames(r.Behind))
+		a.Notef("%s did not confirm in time; until they fetch the new key, their gossip is rejected and only lease expiry detects their failure",
+			workerNames(r.Behind))
 	}
 	return a.Printf("replaced the gossip key\n")
 }

@@ -56,7 +56,8 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 		Args: cli.Argument(0, 0, ""),
 	}
 	c.Flags().StringVar((*string)(&spec.Role), "role", "", "the token's `ROLE`: join, admin, executor, producer, source or viewer (required)")
-	c.Flags().StringVar(&spec.Name, "name", "", "user `NAME` on the bus; an executor reports on actions.result.NAME (required for an executor; default: the token's ID)")
+	c.Flags().StringVar(&spec.Name,
+		"name", "", "user `NAME` on the bus; an executor reports on actions.result.NAME (required for an executor; default: the token's ID)")
 	c.Flags().StringSliceVar(&spec.Commands, "command", nil, "`COMMAND` that the executor may run or the producer may request (repeatable)")
 	c.Flags().StringVar(&spec.PublicKey, "public-key", "", "public `KEY` of a NATS nkey that the user can log in with instead of the password")
 	c.Flags().IntVar(&spec.Uses, "uses", 0, "let at most `N` workers join with the token (default: unlimited)")
@@ -104,7 +105,8 @@ func tokenTable(tokens []entropy.TokenInfo) *cli.Table {
 	t.Row("ID", "ROLE", "NAME", "STATE", "COMMANDS", "USES", "REFUSED", "EXPIRES", "CREATED", "NOTE")
 	for i := range tokens {
 		k := &tokens[i]
-		t.Row(k.ID, string(k.Role), cli.Dash(k.Name), tokenState(k), tokenCommands(k), cli.Dash(tokenUses(k)), strconv.Itoa(k.Refused), tokenExpiry(k), k.CreatedAt.UTC().Format(time.RFC3339), cli.Dash(k.Note))
+		t.Row(k.ID, string(k.Role), cli.Dash(k.Name), tokenState(k), tokenCommands(k), cli.Dash(tokenUses(k)),
+			strconv.Itoa(k.Refused), tokenExpiry(k), k.CreatedAt.UTC().Format(time.RFC3339), cli.Dash(k.Note))
 	}
 	return t
 }

@@ -33,7 +33,8 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 			a.Notef("schedule %s is %s", cmp.Or(s.QualifiedName, s.Name), state)
 		}
 	}
-	page, err := service.Jobs(ctx, entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
+	page, err := service.Jobs(ctx,
+		entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
 	if err != nil {
 		return err
 	}

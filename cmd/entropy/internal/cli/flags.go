@@ -152,7 +152,8 @@ func Amounts(flag string, values []string) (entropy.Resources, error) {
 func Amount(flag, text string) (entropy.Amount, error) {
 	n, err := entropy.ParseAmount(text)
 	if err != nil {
-		return 0, Usagef("%s%s is not an amount or is too large", flag, text).WithHint("use a value such as %s2, 0.5 or 64G, with up to three decimals and an optional unit: k, M, G, T, Ki, Mi, Gi or Ti", flag)
+		return 0, Usagef("%s%s is not an amount or is too large", flag, text).
+			WithHint("use a value such as %s2, 0.5 or 64G, with up to three decimals and an optional unit: k, M, G, T, Ki, Mi, Gi or Ti", flag)
 	}
 	return n, nil
 }

@@ -253,7 +253,8 @@ func (n *Node) Fill() error {
 		return err
 	}
 	if own.Dev == root.Dev {
-		return entropy.Errorf(entropy.CodeInvalid, "%s is on the disk of the whole system, which is not filled", n.dir).WithHint("put the node's data on a file system of its own")
+		return entropy.Errorf(entropy.CodeInvalid, "%s is on the disk of the whole system, which is not filled", n.dir).
+			WithHint("put the node's data on a file system of its own")
 	}
 	name := filepath.Join(n.dir, ".filled")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

@@ -42,7 +42,8 @@ func memberTable(members []entropy.Member, now time.Time) *cli.Table {
 		case m.RTT > 0:
 			rtt = m.RTT.D().Round(10 * time.Microsecond).String()
 		}
-		t.Row(cli.Printable(cli.Dash(m.Name)), cli.Printable(m.Role), string(m.State), m.Address, rtt, cli.Age(&m.Since, now)+" ago", cli.Printable(cli.Dash(m.Version)))
+		t.Row(cli.Printable(cli.Dash(m.Name)), cli.Printable(m.Role), string(m.State),
+			m.Address, rtt, cli.Age(&m.Since, now)+" ago", cli.Printable(cli.Dash(m.Version)))
 	}
 	return t
 }

@@ -129,10 +129,12 @@ func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) 
 		return Check{subject, true, "runs on the control plane's machine and does not need gossip", ""}
 	case m == nil:
 		return Check{subject, false, "heartbeats arrive, but it has never joined gossip",
-			"check the firewall: open port " + port + " of " + control.Address + " for TCP and UDP from " + cli.Dash(cli.Printable(w.Hostname)) + ", unless the worker was started with --no-gossip"}
+			"check the firewall: open port " + port + " of " + control.Address + " for TCP and UDP from " +
+				cli.Dash(cli.Printable(w.Hostname)) + ", unless the worker was started with --no-gossip"}
 	case m.State == entropy.MemberAlive && m.RTT == 0 && now.Sub(m.Since) > probedWithin(len(members)):
 		return Check{subject, false, "gossip member at " + m.Address + ", but over TCP only: UDP is blocked",
-			"open that port for UDP in both directions on " + cli.Dash(cli.Printable(w.Hostname)) + " and on any firewall in between; until then, failure detection is slower"}
+			"open that port for UDP in both directions on " + cli.Dash(cli.Printable(w.Hostname)) +
+				" and on any firewall in between; until then, failure detection is slower"}
 	case m.State == entropy.MemberAlive && m.RTT == 0:
 		return Check{subject, true, "gossip member at " + m.Address + "; it has not answered a direct probe yet", ""}
 	case m.State == entropy.MemberAlive:
@@ -140,9 +142,11 @@ func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) 
 	}
 	out := Check{subject, false, "heartbeats arrive, but gossip reports it as " + string(m.State) + " at " + m.Address, ""}
 	if alone(m, members) {
-		out.Advice = "no other node is on that network, so the worker is behind NAT or its address is wrong; set --advertise to an address that other nodes can reach, or use --no-gossip behind NAT"
+		out.Advice = "no other node is on that network, so the worker is behind NAT or its address is wrong; " +
+			"set --advertise to an address that other nodes can reach, or use --no-gossip behind NAT"
 	} else {
-		out.Advice = "other nodes on that network are reachable, so check the firewall: open that port for UDP and TCP on " + cli.Dash(cli.Printable(w.Hostname)) + "; if the address is wrong, set --advertise"
+		out.Advice = "other nodes on that network are reachable, so check the firewall: open that port for UDP and TCP on " +
+			cli.Dash(cli.Printable(w.Hostname)) + "; if the address is wrong, set --advertise"
 	}
 	return out
 }
@@ -260,8 +264,9 @@ func CheckVersions(version string, workers []entropy.WorkerInfo) []Check {
 	var out []Check
 	for _, w := range workers {
 		if w.State == entropy.WorkerAlive && w.AgentVersion != version {
-			out = append(out, Check{"worker " + string(w.ID), false, "runs version " + cli.Dash(cli.Printable(w.AgentVersion)) + ", but the control plane runs " + cli.Dash(version),
-				"upgrade the older of the two; a worker can be upgraded while its jobs keep running"})
+			out = append(out,
+				Check{"worker " + string(w.ID), false, "runs version " + cli.Dash(cli.Printable(w.AgentVersion)) + ", but the control plane runs " + cli.Dash(version),
+					"upgrade the older of the two; a worker can be upgraded while its jobs keep running"})
 		}
 	}
 	return out

@@ -147,7 +147,8 @@ type policyFlags struct {
 
 func policySetCommand(a *cli.App) *cobra.Command {
 	var f policyFlags
-	c := &cobra.Command{Use: "set", Short: "Change the scheduling policy", Long: "Change the scheduling policy. Settings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "set", Short: "Change the scheduling policy",
+		Long: "Change the scheduling policy. Settings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
 		Example: `  entropy policy set --gate 4@50 --preempt-priority 80
   entropy policy set --gate none --max-retrying 20`}
 	s := c.Flags()
@@ -155,8 +156,10 @@ func policySetCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(s, &f.reserve, "reserve-after", 0, "reserve a worker for the first job in line after it has waited this `DURATION`; 0 means 5m")
 	s.StringVar(&f.preempt, "preempt-priority", "", "let jobs of this `PRIORITY` or higher preempt preemptible jobs; off disables preemption")
 	s.IntVar(&f.retrying, "max-retrying", 0, "allow at most `N` retried jobs to be queued or running at once; 0 means no limit")
-	cli.DurationVar(s, &f.reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
-	s.StringArrayVar(&f.gates, "gate", nil, "reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
+	cli.DurationVar(s, &f.reassign, "reassign-after", 0,
+		"reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
+	s.StringArrayVar(&f.gates, "gate", nil,
+		"reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
 	s.StringVar(&f.remedies, "remedies", "", "`MODE` of the remedies for failing and slow workers and stuck jobs: on, or suggest to only suggest them")
 	s.BoolVar(&f.noRequeue, "no-requeue", false, "make --no-requeue the default of sbatch; --no-requeue=false undoes it")
 	s.StringVar(&f.reason, "reason", "", "reason to record in the event log")

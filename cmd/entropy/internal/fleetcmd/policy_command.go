@@ -31,7 +31,8 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 	var burst, breakAfter int
 	var breakFor time.Duration
 	var reset bool
-	c := &cobra.Command{Use: "command NAME", Short: "Set the approval mode and rate limit of an action command", Long: policyCommandLong, Args: cli.Argument(1, 1, "a command name or *"),
+	c := &cobra.Command{Use: "command NAME", Short: "Set the approval mode and rate limit of an action command",
+		Long: policyCommandLong, Args: cli.Argument(1, 1, "a command name or *"),
 		Example: `  entropy policy command deploy --mode ask
   entropy policy command restart_job --rate 0.5 --burst 3 --break-after 5
   entropy policy command restart_job --executor fabric

@@ -107,7 +107,8 @@ func retentionCommand(a *cli.App) *cobra.Command {
 		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	}))
 	group.AddCommand(retentionSetCommand(a), retentionRemoveCommand(a),
-		pinCommand(a, "pin", "Keep jobs or arrays regardless of the retention rules", true), pinCommand(a, "unpin", "Apply the retention rules to pinned jobs again", false))
+		pinCommand(a, "pin", "Keep jobs or arrays regardless of the retention rules", true),
+		pinCommand(a, "unpin", "Apply the retention rules to pinned jobs again", false))
 	return group
 }
 
@@ -192,7 +193,8 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 		}
 		return changeRetention(ctx, a, reason, func(p *entropy.Policy) error {
 			if !slices.ContainsFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }) {
-				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
+				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").
+					WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
 			}
 			p.Retention.Remove(rule)
 			return nil

@@ -58,7 +58,8 @@ const queueRemoveLong = `Remove a queue's limits, and resume it if it is paused.
 and new jobs can still name the queue.`
 
 func queueRemoveCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a queue's limits and resume it", Long: queueRemoveLong, Args: cli.Argument(1, 1, "a queue's name")}
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a queue's limits and resume it",
+		Long: queueRemoveLong, Args: cli.Argument(1, 1, "a queue's name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		name := args[0]
 		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
@@ -115,12 +116,14 @@ func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePoli
 func queueSetCommand(a *cli.App) *cobra.Command {
 	var running, retrying int
 	var reassign time.Duration
-	c := &cobra.Command{Use: "set NAME", Short: "Set a queue's limits", Long: "Set a queue's limits. Limits that you omit are unchanged.", Args: cli.Argument(1, 1, "a queue's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a queue's limits",
+		Long: "Set a queue's limits. Limits that you omit are unchanged.", Args: cli.Argument(1, 1, "a queue's name"),
 		Example: "  entropy queue set gpu --max-running 8"}
 	s := c.Flags()
 	s.IntVar(&running, "max-running", 0, "run at most `N` of its jobs at once; 0 means no limit")
 	s.IntVar(&retrying, "max-retrying", 0, "allow at most `N` of its retried jobs to be queued or running at once; 0 means no limit")
-	cli.DurationVar(s, &reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless a job sets its own; 0 uses the policy's value")
+	cli.DurationVar(s, &reassign, "reassign-after", 0,
+		"reassign an unresponsive worker's jobs after this `DURATION`, unless a job sets its own; 0 uses the policy's value")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
 			return cli.Usagef("no setting was given").WithHint("set a limit, as in entropy queue set %s --max-running 8", args[0])

@@ -52,7 +52,8 @@ func tenantTable(all []entropy.TenantInfo) *cli.Table {
 		if x.MaxPriority != nil {
 			priority = strconv.Itoa(*x.MaxPriority)
 		}
-		t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
+		t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0),
+			of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
 			of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored,
 			disk, of(strconv.Itoa(x.Use.Slots), strconv.Itoa(x.MaxSlots), x.MaxSlots > 0), priority)
 	}
@@ -81,7 +82,8 @@ func tenantShowCommand(a *cli.App) *cobra.Command {
 const tenantRemoveLong = `Remove a tenant's quotas and reset its weight to 1. Its users and jobs are not removed.`
 
 func tenantRemoveCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a tenant's weight and quotas", Long: tenantRemoveLong, Args: cli.Argument(1, 1, "a tenant's name")}
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a tenant's weight and quotas",
+		Long: tenantRemoveLong, Args: cli.Argument(1, 1, "a tenant's name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		name := args[0]
 		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
@@ -111,7 +113,8 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	var w float64
 	var running, queued, slots, priority int
 	var gpus, hours, storage, disk string
-	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and quotas", Long: "Set a tenant's weight and quotas. Settings that you omit are unchanged.", Args: cli.Argument(1, 1, "a tenant's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and quotas",
+		Long: "Set a tenant's weight and quotas. Settings that you omit are unchanged.", Args: cli.Argument(1, 1, "a tenant's name"),
 		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
 	s := c.Flags()
 	s.Float64Var(&w, "weight", 1, "fair-share `WEIGHT` relative to other tenants; must be greater than 0")

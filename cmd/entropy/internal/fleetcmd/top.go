@@ -25,7 +25,8 @@ after each key press.`
 
 func topCommand(a *cli.App) *cobra.Command {
 	var find string
-	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: cli.Argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
+	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong,
+		Args: cli.Argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
 	c.Flags().StringVar(&find, "find", "", "show only jobs that match all of these `WORDS`")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		screen, ok := terminal.Is(a.Stdout)
@@ -109,7 +110,8 @@ func (t *top) run(ctx context.Context, screen, keyboard *os.File) error {
 }
 
 // keyNames are the keys that are no characters; those of several bytes come first.
-var keyNames = [][2]string{{"\x1b[A", "up"}, {"\x1bOA", "up"}, {"\x1b[B", "down"}, {"\x1bOB", "down"}, {"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "q"}, {"\x04", "q"}}
+var keyNames = [][2]string{{"\x1b[A", "up"}, {"\x1bOA", "up"}, {"\x1b[B", "down"}, {"\x1bOB", "down"},
+	{"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "q"}, {"\x04", "q"}}
 
 // keysIn splits what a terminal sent into keys: several may have come at once.
 func keysIn(said string) (keys []string) {

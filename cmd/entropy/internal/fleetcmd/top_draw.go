@@ -32,7 +32,8 @@ func (t *top) draw(rows, columns int) []string {
 	n := t.status.Jobs
 	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
 	hour := t.status.Rates["1h"]
-	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d running, %d waiting, %d workers; last hour: %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
+	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d running, %d waiting, %d workers; last hour: %d succeeded, %d failed",
+		n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
 	for _, line := range attentionLines(&t.needs, max(1, rows/5)) {
 		lines = append(lines, t.paint(red, cli.Shorten(line, columns)))
 	}
@@ -102,7 +103,8 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 			why = x + "; " + why
 		}
 		color := map[entropy.State]int{entropy.Running: blue, entropy.Failed: red, entropy.Lost: yellow, entropy.Retrying: yellow}[j.State]
-		lines = append(lines, topLine{fmt.Sprintf(format, digits, numberOr(j, "-"), j.State, wide, cli.Shorten(orName(j), wide), cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
+		lines = append(lines, topLine{fmt.Sprintf(format, digits, numberOr(j, "-"), j.State, wide, cli.Shorten(orName(j), wide),
+			cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
 	}
 	return head, lines
 }
@@ -118,7 +120,8 @@ func (t *top) workerLines() (string, []topLine) {
 		if w.State != entropy.WorkerAlive || !w.Schedulable() || len(w.Restrictions)+len(w.Alarms) > 0 {
 			color = yellow
 		}
-		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", cli.Shorten(string(w.ID), 20), cli.Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})
+		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", cli.Shorten(string(w.ID), 20),
+			cli.Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})
 	}
 	return fmt.Sprintf("%-20s %-12s %-10s  %s", "WORKER", "STATE", "RUNNING", "CPU, MEMORY, DISK"), lines
 }
@@ -140,7 +143,8 @@ func (t *top) gpuLines() (string, []topLine) {
 			if d.Why() != "" {
 				busy, color = cli.Printable(d.Why()), red
 			}
-			lines = append(lines, topLine{fmt.Sprintf("%-20s %3d  %-24s %s", cli.Shorten(string(w.ID), 20), d.Index, cli.Shorten(cli.Printable(d.Model), 24), busy), color})
+			lines = append(lines,
+				topLine{fmt.Sprintf("%-20s %3d  %-24s %s", cli.Shorten(string(w.ID), 20), d.Index, cli.Shorten(cli.Printable(d.Model), 24), busy), color})
 		}
 	}
 	if len(lines) == 0 {

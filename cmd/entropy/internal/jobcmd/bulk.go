@@ -57,7 +57,8 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 		case selected && len(args) > 0:
 			return cli.Usagef("job arguments cannot be combined with flags that select jobs")
 		case !selected && len(args) == 0:
-			return cli.UsageError{Err: cli.Usagef("a job ID is required").WithHint("give job IDs, numbers or names, or select jobs with flags such as --queue night --yes"), Command: c}
+			return cli.UsageError{Err: cli.Usagef("a job ID is required").
+				WithHint("give job IDs, numbers or names, or select jobs with flags such as --queue night --yes"), Command: c}
 		case f.yes && !selected:
 			return cli.Usagef("--yes applies only to jobs selected by flags such as --queue")
 		case selected:

@@ -45,7 +45,8 @@ func checkpointed(ctx context.Context, a *cli.App, ref string) (cli.Client, *ent
 	}
 	j, err := cli.FindJob(ctx, a, service, ref)
 	if err == nil && j.Array != nil {
-		err = cli.Usagef("%s is an array, and each member has its own checkpoints", cli.JobRef(j)).WithHint("name a member, such as %s.%d", cli.JobRef(j), j.Array.First)
+		err = cli.Usagef("%s is an array, and each member has its own checkpoints", cli.JobRef(j)).
+			WithHint("name a member, such as %s.%d", cli.JobRef(j), j.Array.First)
 	}
 	return service, j, err
 }
@@ -74,7 +75,8 @@ func listCheckpoints(ctx context.Context, a *cli.App, ref string) error {
 		t := new(cli.Table)
 		t.Row("BACK", "SAVED", "ATTEMPT", "SEQ", "FILES", "SIZE", "SAVED BY")
 		for i, c := range all {
-			t.Row(strconv.Itoa(i), cli.Stamp(&c.At), strconv.Itoa(c.Attempt), strconv.FormatUint(c.Seq, 10), strconv.Itoa(c.Files), human.Size(c.Size), cmp.Or(string(c.From), cli.JobRef(j)))
+			t.Row(strconv.Itoa(i), cli.Stamp(&c.At), strconv.Itoa(c.Attempt), strconv.FormatUint(c.Seq, 10),
+				strconv.Itoa(c.Files), human.Size(c.Size), cmp.Or(string(c.From), cli.JobRef(j)))
 		}
 		return t
 	})

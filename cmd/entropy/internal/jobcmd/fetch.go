@@ -55,7 +55,8 @@ func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all 
 		return fmt.Errorf("open output directory: %w", err)
 	}
 	defer root.Close()
-	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience), bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout),
+	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience),
+		bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout),
 		made: make(map[string]bool), written: make(chan *arrival, 2*flush.Batch)}
 	defer f.bar.Clear()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -363,7 +364,8 @@ func writeChecked(file *os.File, content io.Reader, want *entropy.Artifact, resu
 		return size, fmt.Errorf("write %s: %w", want.Name, err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); size != want.Size || got != want.SHA256 {
-		return size, entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s", want.Name, size, got, want.Size, want.SHA256).
+		return size, entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s",
+			want.Name, size, got, want.Size, want.SHA256).
 			WithHint("restore it on the control plane's host with entropy backup --repair")
 	}
 	return size, nil

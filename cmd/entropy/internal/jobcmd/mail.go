@@ -267,7 +267,8 @@ func position(a *cli.App) (last *uint64, err error) {
 func replyCommand(a *cli.App) *cobra.Command {
 	var number uint64
 	c := &cobra.Command{Use: "reply JSON", Short: "Reply to a message, inside an actor", Args: cli.Argument(1, 1, "a reply"),
-		Long: "Reply to the message that entropy recv printed last. The reply is JSON, @FILE, or - for\nstandard input. The first reply to a message counts, and later ones are ignored."}
+		Long: "Reply to the message that entropy recv printed last. The reply is JSON, @FILE, or - for\nstandard input. " +
+			"The first reply to a message counts, and later ones are ignored."}
 	c.Flags().Uint64Var(&number, "to", 0, "reply to the message with this `NUMBER` instead")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, self, err := ownMailbox(a, "reply")

@@ -169,5 +169,6 @@ func noteMissing(a *cli.App, array *entropy.Job, list []jobFiles, members []*ent
 	if missing > len(indexes) {
 		indexes = append(indexes, "...")
 	}
-	a.Notef("warning: the results of %d of %d members are missing (%s); see: entropy job %s", missing, array.Array.Count, strings.Join(indexes, ", "), cli.JobRef(array))
+	a.Notef("warning: the results of %d of %d members are missing (%s); see: entropy job %s",
+		missing, array.Array.Count, strings.Join(indexes, ", "), cli.JobRef(array))
 }

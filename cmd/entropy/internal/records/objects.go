@@ -203,8 +203,10 @@ func (o *objects) balanced(first byte, byRow bool) (b []byte, whole bool, err er
 // wrappers are the keys under which exports and answers have their list, and what may
 // stand before it.
 var (
-	wrappers = map[string]bool{"Records": true, "records": true, "events": true, "Events": true, "logEvents": true, "workflow_runs": true, "jobs": true, "pipelines": true, "value": true, "resourceLogs": true}
-	around   = map[string]bool{"total_count": true, "count": true, "total": true, "page": true, "per_page": true, "next": true, "nextToken": true, "@odata.context": true, "@odata.count": true,
+	wrappers = map[string]bool{"Records": true, "records": true, "events": true, "Events": true,
+		"logEvents": true, "workflow_runs": true, "jobs": true, "pipelines": true, "value": true, "resourceLogs": true}
+	around = map[string]bool{"total_count": true, "count": true, "total": true, "page": true,
+		"per_page": true, "next": true, "nextToken": true, "@odata.context": true, "@odata.count": true,
 		"messageType": true, "owner": true, "logGroup": true, "logStream": true}
 )
 

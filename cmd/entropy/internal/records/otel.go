@@ -74,7 +74,8 @@ func otel(n int, b []byte) []Record {
 			if at == "" || at == "0" {
 				at = string(l.Observed)
 			}
-			data, err := json.Marshal(map[string]any{"timeUnixNano": at, "severityText": l.Severity, "eventName": l.Event, "body": plain(l.Body), "attributes": flat(l.Attributes),
+			data, err := json.Marshal(map[string]any{"timeUnixNano": at, "severityText": l.Severity,
+				"eventName": l.Event, "body": plain(l.Body), "attributes": flat(l.Attributes),
 				"resource": flat(of.Resource.Attributes), "scope": s.Scope.Name, "traceId": l.TraceID, "spanId": l.SpanID})
 			if err != nil {
 				return []Record{broken(n, b, "not a valid OpenTelemetry log: %v", err)}

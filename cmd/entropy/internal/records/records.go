@@ -32,7 +32,8 @@ const (
 )
 
 // Formats are the names by which people ask for a format.
-var Formats = map[string]string{"csv": CSV, "tsv": CSV, "txt": "", "json": JSON, "jsonl": JSON, "ndjson": JSON, "xes": XES, "xml": XES, "syslog": Syslog, "log": ""}
+var Formats = map[string]string{"csv": CSV, "tsv": CSV, "txt": "", "json": JSON,
+	"jsonl": JSON, "ndjson": JSON, "xes": XES, "xml": XES, "syslog": Syslog, "log": ""}
 
 // Record is one thing that a file holds.
 type Record struct {

@@ -18,7 +18,8 @@ type syslog struct {
 }
 
 var (
-	syslogLine = lazyregexp.New(`^(?:<(\d{1,3})>)?((?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) [ \d]\d \d\d:\d\d:\d\d|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[.,\d]*(?:Z|[+-]\d\d:?\d\d)) (\S+) ([^\s:\[]+)(?:\[(\d+)\])?: ?(.*)$`)
+	syslogLine = lazyregexp.New(`^(?:<(\d{1,3})>)?((?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) [ \d]\d ` +
+		`\d\d:\d\d:\d\d|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[.,\d]*(?:Z|[+-]\d\d:?\d\d)) (\S+) ([^\s:\[]+)(?:\[(\d+)\])?: ?(.*)$`)
 	syslog5424 = lazyregexp.New(`^<(\d{1,3})>1 (\S+) (\S+) (\S+) (\S+) (\S+) (-|(?:\[.*?[^\\]\])+)(?: (.*))?$`)
 )
 

@@ -189,7 +189,8 @@ func (r *Reader) csv(l *lines, sep string) error {
 		t.score(sample)
 	}
 	if t.width > MaxColumns {
-		return entropy.Errorf(entropy.CodeTooLarge, "the table has %d columns, at most %d are allowed", t.width, MaxColumns).WithHint("check the separator, or remove the columns that you do not need")
+		return entropy.Errorf(entropy.CodeTooLarge, "the table has %d columns, at most %d are allowed", t.width, MaxColumns).
+			WithHint("check the separator, or remove the columns that you do not need")
 	}
 	titles, err := t.header()
 	if err != nil || t.names == nil {
@@ -200,7 +201,8 @@ func (r *Reader) csv(l *lines, sep string) error {
 		is   bool
 		says string
 	}{
-		{t.comma != ',', "cells separated by " + cmp.Or(map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma], strconv.Quote(sep))}, {t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
+		{t.comma != ',', "cells separated by " + cmp.Or(map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma], strconv.Quote(sep))},
+		{t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
 		{t.decimals == ',', "numbers with a decimal comma"}, {titles > 0, fmt.Sprintf("%d lines before the header skipped", titles)},
 	} {
 		if s.is {

@@ -160,7 +160,8 @@ func (x *xes) record(line int) Record {
 	if x.id == nil {
 		x.id = x.caseID()
 	}
-	b, err := json.Marshal(map[string]any{"ts": at, "event_type": "process.step", "entity_id": x.entity, "correlation_id": x.id, "tags": map[string]any{"step": step}, "attrs": attrs})
+	b, err := json.Marshal(map[string]any{"ts": at, "event_type": "process.step", "entity_id": x.entity,
+		"correlation_id": x.id, "tags": map[string]any{"step": step}, "attrs": attrs})
 	if err != nil || step == "" || at == nil {
 		return broken(line, b, "the event has no concept:name or no time:timestamp")
 	}

@@ -70,7 +70,8 @@ func (f *Flags) Register(s *pflag.FlagSet) {
 
 // Spec returns when a schedule fires.
 func (f *Flags) Spec(name string) entropy.ScheduleSpec {
-	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
+	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone,
+		CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
 }
 
 func scheduleCreateCommand(a *cli.App) *cobra.Command {
@@ -160,7 +161,8 @@ func scheduleListCommand(a *cli.App) *cobra.Command {
 				if len(s.Next) > 0 {
 					next = s.Next[0].Format(time.RFC3339)
 				}
-				t.Row(cmp.Or(s.QualifiedName, s.Name), s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), cli.Dash(string(s.LastJob)), lastEndOf(s))
+				t.Row(cmp.Or(s.QualifiedName, s.Name), s.Cron, zoneOf(s), scheduleState(&s.Schedule), next,
+					strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), cli.Dash(string(s.LastJob)), lastEndOf(s))
 			}
 			return t
 		})

@@ -21,7 +21,8 @@ func (f *analyzerFlags) register(s *pflag.FlagSet) {
 	s.BoolVar(&f.off, "no-analyzer", false, "disable anomaly detection (docs/analysis/anomaly-detection.md)")
 	s.StringVar(&f.zone, "analyzer-zone", "", "time `ZONE` for learning weekly patterns, as in Europe/Berlin (default UTC)")
 	s.StringVar(&f.memory, "analyzer-memory", "", "approximate memory limit for learned models, as a `SIZE` (default 512Mi)")
-	s.StringVar(&f.predict, "predict", string(live.PredictSome), "which predictions to record as events: none, some (the first confident one per case, at most 60 per minute) or all")
+	s.StringVar(&f.predict, "predict", string(live.PredictSome),
+		"which predictions to record as events: none, some (the first confident one per case, at most 60 per minute) or all")
 }
 
 // config returns what the facade wants of the flags.

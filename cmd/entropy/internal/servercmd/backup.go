@@ -68,7 +68,8 @@ func backupCommand(a *cli.App) *cobra.Command {
 			return cli.Usagef("--keep must not be negative").WithHint("omit it to keep all backups")
 		}
 		p := a.NewProgress(0, 0)
-		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep, Init: initialize, Repair: repair, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
+		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep,
+			Init: initialize, Repair: repair, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
 		p.Clear()
 		for _, warning := range r.Warnings {
 			a.Notef("warning: %s", warning)
@@ -113,7 +114,8 @@ func reportBackup(a *cli.App, r *backup.Result, data, keyFile string) error {
 	if len(r.Omitted) == len(bad) {
 		advice = "replace each from another copy; if there is none, remove the file to accept its loss"
 	}
-	return cli.Outcome{Code: cli.ExitError, Message: "found " + human.Count(len(bad), "damaged or missing file") + " in the data directory; check its disk, then " + advice}
+	return cli.Outcome{Code: cli.ExitError,
+		Message: "found " + human.Count(len(bad), "damaged or missing file") + " in the data directory; check its disk, then " + advice}
 }
 
 func backupListCommand(a *cli.App) *cobra.Command {

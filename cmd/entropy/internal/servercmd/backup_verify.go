@@ -54,9 +54,11 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(r.Damaged) == 0 {
-			return cli.Outcome{Code: cli.ExitError, Message: human.Count(len(r.Incomplete), "backup") + " left out files that were damaged or missing in the data directory; to see whether they still are, run: entropy backup"}
+			return cli.Outcome{Code: cli.ExitError, Message: human.Count(len(r.Incomplete), "backup") +
+				" left out files that were damaged or missing in the data directory; to see whether they still are, run: entropy backup"}
 		}
-		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", human.Count(len(r.Damaged), "backup"))}
+		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf(
+			"%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", human.Count(len(r.Damaged), "backup"))}
 	})
 }
 

@@ -178,7 +178,8 @@ func metJobs(ctx context.Context, a *cli.App, service cli.Client, since time.Tim
 			break
 		}
 		if a.Now().After(limit) {
-			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs did not finish within %s", open, patience).WithHint("list them with entropy jobs, or increase --wait")
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs did not finish within %s", open, patience).
+				WithHint("list them with entropy jobs, or increase --wait")
 		}
 		if retry.Sleep(ctx, time.Second) != nil {
 			return nil, ctx.Err()
@@ -223,7 +224,8 @@ func compare(a *cli.App, script []study.Outage, jobs []*entropy.Job, workers []e
 	})
 }
 
-var shownFigures = []string{"jobs", "succeeded", "attempts", "struck", "recovery_mean", "recovery_p95", "lost_seconds", "wait_mean", "slowdown_mean", "makespan"}
+var shownFigures = []string{"jobs", "succeeded", "attempts", "struck", "recovery_mean",
+	"recovery_p95", "lost_seconds", "wait_mean", "slowdown_mean", "makespan"}
 
 func figuresOf(s *study.Summary) map[string]float64 {
 	all := map[string]float64{}

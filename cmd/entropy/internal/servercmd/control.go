@@ -44,23 +44,29 @@ type controlFlags struct {
 }
 
 func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
-	cli.DataVar(s, &f.data, dataDir, "data `DIR`, used only by this control plane (default: $XDG_STATE_HOME/entropy or ~/.local/state/entropy; /var/lib/entropy as root)")
+	cli.DataVar(s, &f.data, dataDir,
+		"data `DIR`, used only by this control plane (default: $XDG_STATE_HOME/entropy or ~/.local/state/entropy; /var/lib/entropy as root)")
 	cli.HideDefault(s, "data")
 	s.StringVar(&f.listen, "listen", fabric.DefaultListen, "`HOST:PORT` to serve the API on; port 0 picks a free port")
 	s.BoolVar(&f.insecure, "insecure", false, "serve other hosts over plain HTTP instead of TLS; tokens and output are sent unencrypted")
 	s.BoolVar(&f.tls, "tls", false, "use TLS on loopback too (other addresses use it by default)")
-	s.BoolVar(&f.mtls, "mtls", false, "require a client certificate as well as a token, also on the embedded NATS server; workers and clients obtain theirs automatically (docs/security/tls-and-tokens.md)")
-	s.StringVar(&f.signedWorkers, "signed-workers", "", "request signing `MODE`: require (all workers must sign) or off (default: a worker must sign once it has signed a request)")
+	s.BoolVar(&f.mtls, "mtls", false, "require a client certificate as well as a token, also on the embedded NATS server; "+
+		"workers and clients obtain theirs automatically (docs/security/tls-and-tokens.md)")
+	s.StringVar(&f.signedWorkers,
+		"signed-workers", "", "request signing `MODE`: require (all workers must sign) or off (default: a worker must sign once it has signed a request)")
 	s.BoolVar(&f.trustLAN, "trust-lan", false, "let workers on the local network ask to join without a token; approve each with entropy worker pair")
 	cli.DurationVar(s, &f.leaseTTL, "lease-ttl", 0, "how long an unresponsive worker keeps its jobs (default 15s)")
 	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "interval between worker heartbeats (default 5s)")
 	s.StringVar(&f.logLevel, "log-level", "info", "minimum `LEVEL` to log: debug, info, warn or error")
 	registerGossip(s, &f.gossip)
-	s.StringVar(&f.gossip.Profile, "profile", "lan", "failure detection `PROFILE`, which workers adopt: lan, fast (detects dead workers sooner; one heartbeat per second) or wan (for slow links)")
+	s.StringVar(&f.gossip.Profile, "profile", "lan",
+		"failure detection `PROFILE`, which workers adopt: lan, fast (detects dead workers sooner; one heartbeat per second) or wan (for slow links)")
 	s.StringVar(&f.normalize, "normalize", "", "`FILE` of rules that convert external events to Entropy's event format (docs/analysis/importing-events.md)")
 	s.StringVar(&f.executors, "executors", "", "`FILE` that configures the built-in executors: http, notify, s3, controlm, local (docs/actions/executors.md)")
-	s.StringSliceVar(&f.builtin, "builtin", nil, "comma-separated action `COMMANDS` on jobs and workers that the control plane executes itself, or none (default: all)")
-	s.StringVar(&f.rules.File, "rules", "", "`FILE` of rules that respond to anomalies, reloaded when it changes (docs/analysis/rules.md) (default: rules that only make suggestions)")
+	s.StringSliceVar(&f.builtin, "builtin", nil,
+		"comma-separated action `COMMANDS` on jobs and workers that the control plane executes itself, or none (default: all)")
+	s.StringVar(&f.rules.File,
+		"rules", "", "`FILE` of rules that respond to anomalies, reloaded when it changes (docs/analysis/rules.md) (default: rules that only make suggestions)")
 	s.BoolVar(&f.rules.Off, "no-rules", false, "disable rules: no suggestions or actions in response to anomalies")
 	s.BoolVar(&f.noDiscovery, "no-discovery", false, "do not answer discovery requests from workers or advertise the control plane by mDNS")
 	f.bus.register(s)
@@ -72,7 +78,8 @@ func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
 // registerLedger registers the flags of the ledger.
 func (f *controlFlags) registerLedger(s *pflag.FlagSet) {
 	c := &f.ledger.ClickHouse
-	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that stores a copy of the ledger: clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/analysis/ledger.md)")
+	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that stores a copy of the ledger: "+
+		"clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/analysis/ledger.md)")
 	s.StringVar(&c.Database, "clickhouse-database", "", "`NAME` of the ClickHouse database, created if missing (default entropy)")
 	s.StringVar(&c.PasswordFile, "clickhouse-password-file", "", "`FILE` that contains the ClickHouse user's password")
 	s.StringVar(&c.CAFile, "clickhouse-ca", "", "CA certificate `FILE` for the ClickHouse server (default: the system's CAs)")
@@ -132,7 +139,8 @@ func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 	}
 	logger, err := logger(a, f.logLevel)
 	return fabric.ControlConfig{
-		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Witness: f.witness, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: tracesWanted(a),
+		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Witness: f.witness,
+		Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: tracesWanted(a),
 		DataDir: f.data, Listen: f.listen, Insecure: f.insecure, TLS: f.tls, MTLS: f.mtls, SignedWorkers: f.signedWorkers, TrustLAN: f.trustLAN,
 		LeaseTTL: f.leaseTTL, Heartbeat: f.heartbeat, Version: a.Version, Logger: logger,
 	}, err

@@ -103,7 +103,8 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 	if err != nil {
 		return []finding{failure(subject, err)}
 	}
-	out := []finding{{subject, levelOK, fmt.Sprintf("reachable; version %s, position %s, up for %s", cli.Dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, cli.Age(&status.StartedAt, a.Now())), ""}}
+	out := []finding{{subject, levelOK, fmt.Sprintf("reachable; version %s, position %s, up for %s",
+		cli.Dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, cli.Age(&status.StartedAt, a.Now())), ""}}
 	out = append(out, examineStatus(&status)...)
 	workers, err := service.Workers(ctx)
 	if err != nil {
@@ -162,7 +163,8 @@ func examineBus(s *entropy.Status) finding {
 		advice = "check the NATS server's log, its free disk space and its JetStream limits"
 	}
 	if b.Embedded {
-		where, advice = "the embedded NATS server", "check the control plane's log, its free disk space, and that nats/ in its data directory is writable; the server restarts automatically"
+		where, advice = "the embedded NATS server",
+			"check the control plane's log, its free disk space, and that nats/ in its data directory is writable; the server restarts automatically"
 	}
 	for _, r := range s.Relays {
 		if r.Sink == "bus" && b.Problem == "" && r.Problem != "" {
@@ -190,7 +192,8 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 	text := cli.Counts(n)
 	switch {
 	case n["ready"] == 0:
-		return finding{"workers", levelWarn, "no worker is accepting jobs (" + text + ")", "start one with entropy worker, or look for drained and quarantined workers with entropy worker ls"}
+		return finding{"workers", levelWarn, "no worker is accepting jobs (" + text + ")",
+			"start one with entropy worker, or look for drained and quarantined workers with entropy worker ls"}
 	case n[string(entropy.WorkerLost)] > 0:
 		return finding{"workers", levelWarn, text, "list the lost workers with entropy worker ls, and check the network with entropy net check"}
 	}
@@ -213,9 +216,11 @@ func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
 	other := warnings(fleetcmd.CheckVersions(theirs, workers))
 	switch {
 	case theirs != ours:
-		return finding{"versions", levelWarn, fmt.Sprintf("this client is version %s, but the control plane is %s", ours, cli.Dash(theirs)), "upgrade the older of the two"}
+		return finding{"versions", levelWarn,
+			fmt.Sprintf("this client is version %s, but the control plane is %s", ours, cli.Dash(theirs)), "upgrade the older of the two"}
 	case len(other) > 0:
-		return finding{"versions", levelWarn, fmt.Sprintf("the control plane's version differs from that of %s", human.Count(len(other), "worker")), "list them with entropy net check"}
+		return finding{"versions", levelWarn, fmt.Sprintf("the control plane's version differs from that of %s",
+			human.Count(len(other), "worker")), "list them with entropy net check"}
 	}
 	return finding{"versions", levelOK, "all the same", ""}
 }

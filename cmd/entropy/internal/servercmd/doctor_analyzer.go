@@ -23,14 +23,17 @@ func examineAnalyzer(ctx context.Context, service cli.Client) (out []finding) {
 		out = append(out, finding{subject, levelOK, fmt.Sprintf("%d events in %d series, %d open anomalies", st.Health.Events, st.Health.Series, st.Health.Open), ""})
 	}
 	if st.Problem != "" {
-		out = append(out, finding{subject, levelWarn, "cannot store its findings: " + st.Problem, "check the control plane's free disk space; the analyzer retries automatically"})
+		out = append(out, finding{subject, levelWarn, "cannot store its findings: " + st.Problem,
+			"check the control plane's free disk space; the analyzer retries automatically"})
 	}
 	if n := st.Health.Evicted; n > 0 {
-		out = append(out, finding{subject, levelWarn, fmt.Sprintf("memory limit reached: %d series were evicted", n), "raise --analyzer-memory, or filter out events that create an unbounded number of entities"})
+		out = append(out, finding{subject, levelWarn, fmt.Sprintf("memory limit reached: %d series were evicted", n),
+			"raise --analyzer-memory, or filter out events that create an unbounded number of entities"})
 	}
 	for _, x := range st.Sources {
 		if x.Silent {
-			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " has been silent since " + cli.Stamp(&x.Heard) + ", longer than ever before", "check the system that sends its events; until it resumes, its events are not reported as late"})
+			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " has been silent since " + cli.Stamp(&x.Heard) +
+				", longer than ever before", "check the system that sends its events; until it resumes, its events are not reported as late"})
 		}
 	}
 	return out

@@ -24,7 +24,8 @@ func examineAuthority(ctx context.Context, service cli.Client, now time.Time) []
 	case err != nil:
 		return []finding{failure(subject, err)}
 	case s.Next != "":
-		return []finding{{subject, levelWarn, fmt.Sprintf("the rotation that %s started %s ago is not finished; %d live workers have not received the new CA", s.StartedBy, cli.Age(s.StartedAt, now), len(s.Waiting)),
+		return []finding{{subject, levelWarn, fmt.Sprintf("the rotation that %s started %s ago is not finished; %d live workers have not received the new CA",
+			s.StartedBy, cli.Age(s.StartedAt, now), len(s.Waiting)),
 			"replace all copies of ca.pem, then run: entropy ca rotate finish"}}
 	case s.NotAfter.Sub(now) < authorityEnds:
 		return []finding{{subject, levelWarn, "expires on " + s.NotAfter.UTC().Format(time.DateOnly), "entropy ca rotate start"}}

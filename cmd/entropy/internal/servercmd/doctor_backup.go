@@ -25,9 +25,11 @@ func examineBackup(b *entropy.BackupStatus, now time.Time) finding {
 	case b.Damage != "":
 		return finding{subject, levelWarn, age + "; " + b.Damage, "check the disk or server of " + place}
 	case b.DamagedFiles > 0:
-		return finding{subject, levelWarn, fmt.Sprintf("%s; it found damaged or missing files in the data directory (%d)", age, b.DamagedFiles), "to list them and put their copies back, " + backUp + " --repair"}
+		return finding{subject, levelWarn, fmt.Sprintf("%s; it found damaged or missing files in the data directory (%d)", age, b.DamagedFiles),
+			"to list them and put their copies back, " + backUp + " --repair"}
 	case b.NotRotated != "":
-		return finding{subject, levelWarn, age + "; older backups cannot be removed: " + b.NotRotated, "let the control plane's account delete files in " + place + "; the next backup tries again"}
+		return finding{subject, levelWarn, age + "; older backups cannot be removed: " + b.NotRotated,
+			"let the control plane's account delete files in " + place + "; the next backup tries again"}
 	case b.VerifiedAt == nil, b.Interval > 0 && now.Sub(*b.VerifiedAt) > 2*b.Interval.D()+time.Hour:
 		return finding{subject, levelWarn, age, backUp}
 	}

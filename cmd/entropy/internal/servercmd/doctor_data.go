@@ -41,7 +41,8 @@ func examineData(ctx context.Context, dir string) []finding {
 	}
 	own := finding{subject, levelOK, dir, ""}
 	if fi.Mode().Perm()&0o077 != 0 {
-		own = finding{subject, levelWarn, dir + " is accessible to other users (" + fi.Mode().Perm().String() + ") and contains tokens and keys", "chmod 700 " + cli.ShellWords([]string{dir})}
+		own = finding{subject, levelWarn, dir + " is accessible to other users (" + fi.Mode().Perm().String() + ") and contains tokens and keys",
+			"chmod 700 " + cli.ShellWords([]string{dir})}
 	}
 	out := []finding{own, examineRoom(dir)}
 	if err := persistence.Check(dir); err != nil {
@@ -93,7 +94,8 @@ func examineJournal(ctx context.Context, dir string) []finding {
 	if theirs, err := fabric.Superseding(dir, r); err != nil {
 		out = append(out, failure("history", err))
 	} else if theirs != (entropy.Position{}) {
-		out = append(out, finding{"history", levelFail, fmt.Sprintf("a worker or client has seen position %s, which this journal does not contain, so this control plane will not start", theirs),
+		out = append(out, finding{"history", levelFail,
+			fmt.Sprintf("a worker or client has seen position %s, which this journal does not contain, so this control plane will not start", theirs),
 			"set ENTROPY_SERVER to the newer control plane; if that is permanently lost, run: entropy promote --old-is-dead --data " + cli.ShellWords([]string{dir})})
 	}
 	return out

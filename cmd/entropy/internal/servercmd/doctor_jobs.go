@@ -45,10 +45,12 @@ func jobsFinding(subject, dir, now string, root bool) finding {
 	case now != "" && now != worker.RunAsWorker:
 		return finding{subject, levelOK, fmt.Sprintf("all jobs run as %s and can read each other's files", now), ""}
 	case root:
-		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, including tokens and keys", "start the worker with --run-as job; see docs/security/job-isolation.md for the effect on jobs"}
+		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, including tokens and keys",
+			"start the worker with --run-as job; see docs/security/job-isolation.md for the effect on jobs"}
 	case beside:
 		return finding{subject, levelWarn, "jobs run under the control plane's account, so they can read admin.token and act as an administrator",
 			"if other users submit jobs, run entropy up as root, or run entropy control and entropy worker under separate accounts"}
 	}
-	return finding{subject, levelOK, "jobs run under the worker's account and can read each other's files and the worker's key; a worker that runs as root gives each job its own account", ""}
+	return finding{subject, levelOK,
+		"jobs run under the worker's account and can read each other's files and the worker's key; a worker that runs as root gives each job its own account", ""}
 }

@@ -14,10 +14,12 @@ func examinePower(workers []entropy.WorkerInfo) (out []finding) {
 			continue
 		}
 		if w.Evacuating != "" {
-			out = append(out, finding{"power", levelWarn, fmt.Sprintf("worker %s takes no jobs: %s", w.ID, w.Evacuating), "it takes jobs again by itself when that reason ends"})
+			out = append(out,
+				finding{"power", levelWarn, fmt.Sprintf("worker %s takes no jobs: %s", w.ID, w.Evacuating), "it takes jobs again by itself when that reason ends"})
 		}
 		for _, warning := range w.Warnings {
-			out = append(out, finding{"power", levelWarn, fmt.Sprintf("worker %s: %s", w.ID, warning), "check that source on the worker's host, and the worker's --ups and --battery flags"})
+			out = append(out, finding{"power", levelWarn, fmt.Sprintf("worker %s: %s", w.ID, warning),
+				"check that source on the worker's host, and the worker's --ups and --battery flags"})
 		}
 	}
 	return out

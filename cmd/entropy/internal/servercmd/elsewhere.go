@@ -27,7 +27,8 @@ func lackingCommand(a *cli.App, name, short string) *cobra.Command {
 		if runtime.GOOS == "linux" {
 			why, next = "it was built without cgo", "install the release package for this machine, or build with CGO_ENABLED=1 and a C compiler"
 		}
-		return entropy.Errorf(entropy.CodeUnavailable, "this build for %s/%s cannot run %s: %s", runtime.GOOS, runtime.GOARCH, c.CommandPath(), why).WithHint("%s", next)
+		return entropy.Errorf(entropy.CodeUnavailable, "this build for %s/%s cannot run %s: %s", runtime.GOOS, runtime.GOARCH, c.CommandPath(), why).
+			WithHint("%s", next)
 	})
 }
 
@@ -69,7 +70,8 @@ func chaosCommand(a *cli.App) *cobra.Command {
 
 // readArchive reads nothing: no control plane has made an archive on this machine.
 func readArchive(string, func(entropy.Event) error) error {
-	return entropy.Errorf(entropy.CodeUnavailable, "this build cannot read event archives").WithHint("run the command on the control plane's host, or read the files with zcat (one JSON object per line)")
+	return entropy.Errorf(entropy.CodeUnavailable, "this build cannot read event archives").
+		WithHint("run the command on the control plane's host, or read the files with zcat (one JSON object per line)")
 }
 
 // examineData finds nothing: no control plane runs on this machine.

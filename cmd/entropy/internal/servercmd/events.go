@@ -191,7 +191,8 @@ func (s *eventSink) close() error {
 }
 
 // detailKeys are the attributes worth a place on an event's one line, in order.
-var detailKeys = []string{"attempt", "worker_id", "cause", "reason", "counted", "exit_code", "signal", "answer", "retry_at", "slots", "mode", "command", "dry_run", "message"}
+var detailKeys = []string{"attempt", "worker_id", "cause", "reason", "counted", "exit_code",
+	"signal", "answer", "retry_at", "slots", "mode", "command", "dry_run", "message"}
 
 // eventDetail writes an event's telling attributes as key=value.
 func eventDetail(e *entropy.Event) string {

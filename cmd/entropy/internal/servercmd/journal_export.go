@@ -123,7 +123,8 @@ func writeStudy(a *cli.App, dir string, work study.Workload, outages []study.Out
 			return err
 		}
 	}
-	return a.Printf("entropysim study -trace %s -outages %s -notice %s -fleet %q\n", filepath.Join(dir, "jobs.csv"), filepath.Join(dir, "outages.csv"), notice.Round(time.Millisecond), study.FleetText(fleet))
+	return a.Printf("entropysim study -trace %s -outages %s -notice %s -fleet %q\n",
+		filepath.Join(dir, "jobs.csv"), filepath.Join(dir, "outages.csv"), notice.Round(time.Millisecond), study.FleetText(fleet))
 }
 
 func firstError(errs ...error) error {

@@ -106,7 +106,8 @@ func examineRole(dir string) []finding {
 	case r == nil:
 		return nil
 	case r.Role == failover.Fenced:
-		return []finding{{"pair", levelFail, "the control plane at " + r.Address + " was promoted by force, so this one must not serve", "run entropy standby --sync with a new --data directory"}}
+		return []finding{{"pair", levelFail, "the control plane at " + r.Address + " was promoted by force, so this one must not serve",
+			"run entropy standby --sync with a new --data directory"}}
 	}
 	f := finding{"pair", levelOK, "this plane is " + string(r.Role) + "; its partner is at " + r.Address, ""}
 	if !r.Leads() {

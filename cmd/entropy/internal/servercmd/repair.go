@@ -43,7 +43,8 @@ func repairCommand(a *cli.App) *cobra.Command {
 				a.Printf("At least %d events are lost: %s\n", r.Lost, cli.Printable(r.Damage))
 			}
 			if r.Missing > 0 {
-				a.Printf("%d records (jobs, workers or others) could not be read completely. Affected jobs keep their outcome; unfinished ones are held until you run: entropy release JOB\n", r.Missing)
+				a.Printf("%d records (jobs, workers or others) could not be read completely. "+
+					"Affected jobs keep their outcome; unfinished ones are held until you run: entropy release JOB\n", r.Missing)
 			}
 			a.Printf("The damaged journal is kept as %s.\n", aside)
 			return nil

@@ -77,14 +77,18 @@ func restoreFlags(c *cobra.Command, conf *fabric.RestoreConfig) {
 }
 
 func (r *restoration) text(now time.Time) string {
-	text := fmt.Sprintf("%s %s from the backup of %s (position %s).\n", restoredVerb(&r.Restoration), r.Dir, r.At.Format(time.RFC3339), r.Position) + damageText(&r.Restoration)
-	text += fmt.Sprintf("\nAll changes since that backup (%s ago) are rolled back. Later jobs are missing, and jobs that\nfinished since then run again.\n", cli.Age(&r.At, now))
-	text += "\nTokens, users and workers revoked since then are valid again. Revoke them again after the start.\nThese tokens are valid (entropy token revoke ID):\n"
+	text := fmt.Sprintf("%s %s from the backup of %s (position %s).\n",
+		restoredVerb(&r.Restoration), r.Dir, r.At.Format(time.RFC3339), r.Position) + damageText(&r.Restoration)
+	text += fmt.Sprintf("\nAll changes since that backup (%s ago) are rolled back. Later jobs are missing, and jobs that\nfinished since then run again.\n",
+		cli.Age(&r.At, now))
+	text += "\nTokens, users and workers revoked since then are valid again. " +
+		"Revoke them again after the start.\nThese tokens are valid (entropy token revoke ID):\n"
 	for i := range r.Tokens {
 		t := &r.Tokens[i]
 		text += strings.TrimRight(fmt.Sprintf("  %s  %-8s  %s", t.ID, t.Role, cmp.Or(t.Name, t.Note)), " ") + "\n"
 	}
-	text += "\nA worker that joined since then joins again if its token is listed above. Otherwise restart it\nwith a new one: entropy token create --role join\n" + startedText(r.Started) + heldText(r.Held)
+	text += "\nA worker that joined since then joins again if its token is listed above. " +
+		"Otherwise restart it\nwith a new one: entropy token create --role join\n" + startedText(r.Started) + heldText(r.Held)
 	if r.OlderFormat {
 		text += "\nThe data has the format of an earlier release, which can start on it. This release migrates it\nat its first start.\n"
 		if len(r.Held) > 0 {
@@ -116,12 +120,14 @@ func damageText(r *fabric.Restoration) string {
 
 // startedText lists the --no-retry jobs that were running at the backup, if any.
 func startedText(started []entropy.JobID) string {
-	return jobsText("\nThese --no-retry jobs were running and do not start again. If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n", started)
+	return jobsText("\nThese --no-retry jobs were running and do not start again. "+
+		"If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n", started)
 }
 
 // heldText lists the jobs that a restore or promotion holds, if any.
 func heldText(held []entropy.JobID) string {
-	return jobsText("\nThese --no-retry jobs may already have run, so the control plane holds them. Check each one,\nthen run entropy release JOB or entropy cancel JOB:\n", held)
+	return jobsText("\nThese --no-retry jobs may already have run, so the control plane holds them. "+
+		"Check each one,\nthen run entropy release JOB or entropy cancel JOB:\n", held)
 }
 
 // jobsText lists jobs below a heading. It returns "" if there are none.

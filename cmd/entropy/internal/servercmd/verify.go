@@ -176,7 +176,8 @@ func findingTable(findings []journal.JobFinding) *cli.Table {
 	t.Row("JOB", "STATE", "ASSIGNED", "STARTED", "LOST", "FAILED", "RELEASED", "REATTACHED", "LATE", "EVIDENCE", "SUCCEEDED", "ENDS")
 	for i := range findings {
 		f := &findings[i]
-		t.Row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started), strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
+		t.Row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started),
+			strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
 			strconv.Itoa(f.Reattached), strconv.Itoa(f.Late), strconv.Itoa(f.Evidence), strconv.Itoa(f.Succeeded), strconv.Itoa(f.Terminal))
 	}
 	return t

@@ -55,13 +55,20 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.name, "name", "", "worker `NAME`, unique in the cluster (default: the name it joined with, at first the hostname)")
 	s.IntVar(&f.slots, "slots", runtime.NumCPU(), "maximum number of jobs to run at once (default: the number of CPUs)")
 	s.StringArrayVar(&f.labels, "label", nil, "add a label `KEY=VALUE` that jobs can require (repeatable)")
-	s.StringArrayVar(&f.resources, "resource", nil, "add a resource `NAME=AMOUNT` that jobs can request, in addition to the detected cpu, mem and gpu (repeatable)")
-	s.StringVar(&f.containerRuntime, "container-runtime", "auto", "`PROGRAM` that runs container jobs: podman, docker, nerdctl, auto (the first of these that works) or none")
-	s.StringArrayVar(&f.containerArgs, "container-arg", nil, "extra `ARGUMENT` to pass to the runtime for every container, as in --container-arg=--network=none (repeatable)")
+	s.StringArrayVar(&f.resources, "resource", nil,
+		"add a resource `NAME=AMOUNT` that jobs can request, in addition to the detected cpu, mem and gpu (repeatable)")
+	s.StringVar(&f.containerRuntime,
+		"container-runtime", "auto", "`PROGRAM` that runs container jobs: podman, docker, nerdctl, auto (the first of these that works) or none")
+	s.StringArrayVar(&f.containerArgs, "container-arg", nil,
+		"extra `ARGUMENT` to pass to the runtime for every container, as in --container-arg=--network=none (repeatable)")
 	s.StringVar(&f.showGPUs, "show-gpus", "auto", "`WHEN` to show the GPUs to jobs that request none: always, never or auto (if the worker has only one GPU)")
-	s.StringVar(&f.allow, "allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
-	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
-	s.StringVar(&f.cacheSize, "cache-size", "", "most disk space for cached inputs, projects and environments, a `SIZE` such as 200G (default: a tenth of the disk, at least 4Gi)")
+	s.StringVar(&f.allow,
+		"allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
+	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto,
+		"`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: "+
+			"job if the worker is root and has never run jobs as root, otherwise worker)")
+	s.StringVar(&f.cacheSize,
+		"cache-size", "", "most disk space for cached inputs, projects and environments, a `SIZE` such as 200G (default: a tenth of the disk, at least 4Gi)")
 	f.limits.register(s)
 	s.StringVar(&f.power.UPS, "ups", "", "evacuate the worker while the UPS `NAME@HOST` of Network UPS Tools is on battery")
 	s.BoolVar(&f.power.Battery, "battery", false, "evacuate the worker while this laptop runs on its battery")
@@ -109,8 +116,10 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 			return none, cli.Usagef("--cache-size %s is less than 1Mi; add a unit, as in 200G", f.cacheSize)
 		}
 	}
-	return fabric.WorkerConfig{CacheSize: int64(cacheSize / entropy.Unit), Name: entropy.WorkerID(f.name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
-		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
+	return fabric.WorkerConfig{CacheSize: int64(cacheSize / entropy.Unit), Name: entropy.WorkerID(f.name),
+		Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
+		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs,
+		ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
 }
 
 // checkLabels refuses labels that no job could ever require.
@@ -236,7 +245,8 @@ func workerServer(a *cli.App, join, data string, noDiscovery, trustLAN bool) (st
 
 // showCode tells the person at the worker what to do.
 func showCode(a *cli.App, c fabric.PairingCode) {
-	a.Printf("This worker has no token. To add it to cluster %s at %s, run this as an administrator of that cluster:\n\n  entropy worker pair %s\n\nIf the code is rejected, the connection may have been intercepted. Use a join token instead.\n",
+	a.Printf("This worker has no token. To add it to cluster %s at %s, run this as an administrator of that cluster:\n\n  "+
+		"entropy worker pair %s\n\nIf the code is rejected, the connection may have been intercepted. Use a join token instead.\n",
 		cli.Printable(c.ClusterID), c.Server, c.Code)
 }
 
@@ -294,7 +304,8 @@ func checkTokenFile(file, data string) (string, error) {
 
 // registerGossip registers the flags that every node has.
 func registerGossip(s *pflag.FlagSet, g *fabric.GossipConfig) {
-	s.StringVar(&g.Listen, "gossip-listen", "", "`IP:PORT` for gossip over UDP and TCP (default: port 7601, or a free port; on loopback if the API is on loopback)")
+	s.StringVar(&g.Listen,
+		"gossip-listen", "", "`IP:PORT` for gossip over UDP and TCP (default: port 7601, or a free port; on loopback if the API is on loopback)")
 	s.StringVar(&g.Advertise, "advertise", "", "`HOST` or HOST:PORT that other nodes use to reach this node's gossip port (default: detected)")
 	s.BoolVar(&g.Off, "no-gossip", false, "disable gossip; lost workers are then detected only when their leases expire")
 }

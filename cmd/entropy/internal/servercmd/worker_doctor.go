@@ -45,7 +45,8 @@ func workerDoctorCommand(a *cli.App) *cobra.Command {
 func examineLimits(data string, x *worker.Examination) []finding {
 	first := finding{"worker", levelOK, "running; data directory " + data, ""}
 	if !x.Running {
-		first = finding{"worker", levelWarn, "no worker is running in " + data + "; these results apply to a worker started from this shell", "start one with entropy worker, or select another with --data DIR"}
+		first = finding{"worker", levelWarn, "no worker is running in " + data + "; these results apply to a worker started from this shell",
+			"start one with entropy worker, or select another with --data DIR"}
 	}
 	all := []finding{first, limitsFinding(x.Rules)}
 	l, t := worker.Limits{On: true}, &x.Trial
@@ -57,7 +58,8 @@ func examineLimits(data string, x *worker.Examination) []finding {
 		holds     bool
 		does, can string // what it does where it holds, and what a job can do where it does not
 	}{
-		{"memory", t.Memory, "a job that exceeds its --mem is killed; other jobs are not affected", "--mem is not enforced, so a job can use all of the machine's memory"},
+		{"memory", t.Memory, "a job that exceeds its --mem is killed; other jobs are not affected",
+			"--mem is not enforced, so a job can use all of the machine's memory"},
 		{"processors", t.CPU, "a job gets its --cpus share when jobs compete for CPU", "--cpus is not enforced, so a job can starve other jobs of CPU"},
 		{"processes", t.Processes, l.ProcessesWords(), "a job can start any number of processes"},
 	} {
@@ -73,7 +75,10 @@ func examineLimits(data string, x *worker.Examination) []finding {
 	}
 	all = append(all, filesFinding(l, t), rightsFinding(l, t))
 	if t.Loose {
-		all = append(all, finding{"what a job leaves", levelWarn, "a process that leaves its job's process group may outlive the job, because this operating system cannot always trace it to the job", "run such jobs on Linux: add --require os=linux to entropy submit"})
+		all = append(all,
+			finding{"what a job leaves", levelWarn,
+				"a process that leaves its job's process group may outlive the job, because this operating system cannot always trace it to the job",
+				"run such jobs on Linux: add --require os=linux to entropy submit"})
 	}
 	if r := x.Rules; r != nil {
 		all = append(all, commandsFinding(r), imagesFinding(r), gpusFinding(r))
@@ -86,8 +91,9 @@ var remedies = map[supervisor.Lack]string{
 	supervisor.LackSystem: "run jobs that need limits on Linux: add --require os=linux to entropy submit",
 	supervisor.LackGroups: "boot with the kernel option systemd.unified_cgroup_hierarchy=1",
 	supervisor.LackMixed:  "boot with the kernel option systemd.unified_cgroup_hierarchy=1",
-	supervisor.LackRights: "set Delegate=yes in the worker's systemd unit (see deploy/systemd), or without a unit run: systemd-run --user --scope -p Delegate=yes entropy worker",
-	supervisor.LackRoom:   "set DelegateSubgroup=worker in the worker's systemd unit (needs systemd 254; see deploy/systemd)",
+	supervisor.LackRights: "set Delegate=yes in the worker's systemd unit (see deploy/systemd), or without a unit run: " +
+		"systemd-run --user --scope -p Delegate=yes entropy worker",
+	supervisor.LackRoom: "set DelegateSubgroup=worker in the worker's systemd unit (needs systemd 254; see deploy/systemd)",
 }
 
 func limitsFinding(r *worker.Rules) finding {
@@ -128,7 +134,8 @@ func rightsFinding(l worker.Limits, t *supervisor.Trial) finding {
 
 func commandsFinding(r *worker.Rules) finding {
 	if r.Allow == "" {
-		return finding{"commands", levelOK, "no allowlist: a job can run anything that its account can", "restrict commands with --allow FILE (docs/security/allowlists.md)"}
+		return finding{"commands", levelOK, "no allowlist: a job can run anything that its account can",
+			"restrict commands with --allow FILE (docs/security/allowlists.md)"}
 	}
 	if r.AllowProblem != "" {
 		return finding{"commands", levelFail, "all commands are rejected: " + r.AllowProblem, "fix " + r.Allow}

@@ -19,7 +19,9 @@ type limitFlags struct {
 }
 
 func (f *limitFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.on, "limits", "", "`MODE` of resource limits: on enforces each job's --mem and --cpus and the worker's own limits, off enforces none (default: on, but off for a worker that ran jobs before limits were introduced)")
+	s.StringVar(&f.on,
+		"limits", "", "`MODE` of resource limits: on enforces each job's --mem and --cpus and the worker's own limits, off enforces none (default: "+
+			"on, but off for a worker that ran jobs before limits were introduced)")
 	s.IntVar(&f.processes, "max-processes", worker.DefaultProcesses, "maximum `NUMBER` of processes and threads per job when limits are on; 0 means no limit")
 	s.StringVar(&f.fileSize, "max-file-size", "", "maximum `SIZE` of a file that a job writes when limits are on, as in 100G (default: no limit)")
 	s.BoolVar(&f.sudo, "allow-sudo", false, "let jobs run setuid programs such as sudo, ping and rootless podman when limits are on")

@@ -138,7 +138,8 @@ func endReclaim(a *cli.App, f *localFlags) error {
 func beforeShutdownCommand(a *cli.App) *cobra.Command {
 	var f localFlags
 	c := &cobra.Command{Use: "before-shutdown", Short: "Evacuate the worker on this machine until it is restarted", Args: cobra.ArbitraryArgs,
-		Long:               "Evacuate the worker on this machine, because the host is shutting down. The systemd unit\nruns this command. The evacuation ends when the worker is restarted. Other flags of\nentropy worker are accepted and ignored.",
+		Long: "Evacuate the worker on this machine, because the host is shutting down. The systemd unit\nruns this command. " +
+			"The evacuation ends when the worker is restarted. Other flags of\nentropy worker are accepted and ignored.",
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	f.register(c)
 	return a.Command(c, func(ctx context.Context, _ []string) error {

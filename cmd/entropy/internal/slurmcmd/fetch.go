@@ -47,7 +47,8 @@ func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 		a.Notef("job %s runs in %s itself, so there is nothing to fetch", ref, cli.Printable(b.Dir.Path))
 		return nil
 	case j.Array == nil && !j.State.Terminal():
-		return entropy.Errorf(entropy.CodeConflict, "job %s is %s, and its files can be fetched when it has ended; entropy logs %s shows its output so far", ref, j.State, ref)
+		return entropy.Errorf(entropy.CodeConflict,
+			"job %s is %s, and its files can be fetched when it has ended; entropy logs %s shows its output so far", ref, j.State, ref)
 	case dir == "" && !isOwnDirectory(ctx, service, j):
 		return cli.Usagef("job %s was submitted by another user or on another host; choose the directory, as in -O %s", ref, cli.Printable(shell.Words(b.Dir.Path)))
 	case dir == "":

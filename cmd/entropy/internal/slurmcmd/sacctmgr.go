@@ -91,7 +91,8 @@ func (o *sacctmgr) run(ctx context.Context, s *session, args []string) error {
 	if err := o.readWords(args); err != nil {
 		return err
 	}
-	format := map[string]string{"users": "User,DefaultAccount,Admin", "accounts": "Account,Descr,Org", "associations": "Cluster,Account,User,Partition,QOS", "clusters": "Cluster"}[o.entity]
+	format := map[string]string{"users": "User,DefaultAccount,Admin", "accounts": "Account,Descr,Org",
+		"associations": "Cluster,Account,User,Partition,QOS", "clusters": "Cluster"}[o.entity]
 	if o.entity == "users" && o.withAccounts {
 		format += ",Cluster,Account,Partition,QOS"
 	}

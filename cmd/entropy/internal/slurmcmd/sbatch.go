@@ -126,7 +126,8 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		refusal := entropy.AsError(err).Message
 		b.sub.Spec.Notify, b.sub.Spec.NotifyOn = "", ""
 		if service, result, err = submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore); err == nil {
-			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md", cli.Printable(strings.TrimSuffix(refusal, "; see docs/jobs/notifications.md")))
+			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md",
+				cli.Printable(strings.TrimSuffix(refusal, "; see docs/jobs/notifications.md")))
 		}
 	}
 	if err != nil {

@@ -56,7 +56,8 @@ func (b *batchJob) setEnvironment() error {
 		}
 	}
 	if size > entropy.MaxCommandSize {
-		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export", human.Size(int64(size)), human.Size(entropy.MaxCommandSize))
+		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export",
+			human.Size(int64(size)), human.Size(entropy.MaxCommandSize))
 	}
 	spec.Env = submit.Overlay(env, spec.Env)
 	return nil

@@ -168,8 +168,10 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		b.files = append(b.files, submit.ProjectFiles(s)...)
 	}
 	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
-	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) || slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
-		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR", cli.Printable(b.dir))
+	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) ||
+		slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
+		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR",
+			cli.Printable(b.dir))
 	}
 	b.relocate(&spec.Batch.Output, "--output")
 	b.relocate(&spec.Batch.Error, "--error")
@@ -211,7 +213,8 @@ func (b *batchJob) takeResults(ctx context.Context) error {
 			continue
 		}
 		switch shipped := up.Spec.Project != nil; {
-		case shipped && spec.Project != nil && up.Spec.Batch.Dir.Path == spec.Batch.Dir.Path && d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
+		case shipped && spec.Project != nil && up.Spec.Batch.Dir.Path == spec.Batch.Dir.Path &&
+			d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
 			d.Into = slurm.ResultDir(i, up.Array != nil)
 		case shipped && d.On == entropy.OnFailure:
 			b.a.Notef("warning: with afternotok, this job will not see the files that job %s writes in its copy; afterany passes them on", cli.JobRef(up))

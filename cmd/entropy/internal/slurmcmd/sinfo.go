@@ -104,7 +104,8 @@ func (o *sinfo) run(ctx context.Context, s *session, _ []string) error {
 }
 
 // unusedNodeStates are states that no node has here, but a filter may name.
-var unusedNodeStates = strings.Fields("completing cloud fail future maint perfctrs planned power_down powered_down powering_down powering_up reboot reserved resv unknown")
+var unusedNodeStates = strings.Fields(
+	"completing cloud fail future maint perfctrs planned power_down powered_down powering_down powering_up reboot reserved resv unknown")
 
 // selector returns the test for the nodes that the options select.
 func (o *sinfo) selector() (func(*node) bool, error) {
@@ -116,11 +117,14 @@ func (o *sinfo) selector() (func(*node) bool, error) {
 	if o.reasons && len(words) == 0 {
 		words = []string{"down", "drain"}
 	}
-	meanings := map[string][]nodeState{"all": nodeStates, "idle": {nodeIdle, nodeDrained}, "allocated": {nodeAllocated, nodeMixed, nodeDraining}, "mixed": {nodeMixed},
-		"down": {nodeDown}, "no_respond": {nodeDown}, "drain": {nodeDrained, nodeDraining}, "drained": {nodeDrained}, "draining": {nodeDraining}, "drng": {nodeDraining}}
+	meanings := map[string][]nodeState{"all": nodeStates, "idle": {nodeIdle, nodeDrained},
+		"allocated": {nodeAllocated, nodeMixed, nodeDraining}, "mixed": {nodeMixed},
+		"down": {nodeDown}, "no_respond": {nodeDown}, "drain": {nodeDrained, nodeDraining},
+		"drained": {nodeDrained}, "draining": {nodeDraining}, "drng": {nodeDraining}}
 	var states []nodeState
 	for _, word := range words {
-		name := keyword(word, append([]string{"all", "idle", "allocated", "mixed", "down", "no_respond", "drain", "drained", "draining", "drng"}, unusedNodeStates...)...)
+		name := keyword(word,
+			append([]string{"all", "idle", "allocated", "mixed", "down", "no_respond", "drain", "drained", "draining", "drng"}, unusedNodeStates...)...)
 		if name == "" {
 			return nil, fmt.Errorf("invalid node state %q", word)
 		}

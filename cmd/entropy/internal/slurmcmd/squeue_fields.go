@@ -47,7 +47,8 @@ func squeueFields(ctx context.Context, s *session) fields[*record] {
 		{letter: "p", names: "Priority", header: "PRIORITY", order: priority, value: func(r *record) string {
 			return fmt.Sprintf("%.14f", float64(r.priority())/(entropy.MaxPriority-entropy.MinPriority+1))
 		}},
-		{letter: "y", names: "Nice", header: "NICE", value: func(r *record) string { return decimal(-r.Priority()) }, order: orderBy(func(r *record) int { return -r.Priority() })},
+		{letter: "y", names: "Nice", header: "NICE", value: func(r *record) string { return decimal(-r.Priority()) },
+			order: orderBy(func(r *record) int { return -r.Priority() })},
 		{names: "StdOut", header: "STDOUT", value: (*record).stdout},
 		{names: "StdErr", header: "STDERR", value: (*record).stderr},
 		{names: "Requeue", header: "REQUEUE", value: (*record).requeue},
@@ -68,9 +69,10 @@ func squeueTimes(now func() time.Time) fields[*record] {
 	return fields[*record]{
 		{letter: "M", names: "TimeUsed", header: "TIME", uncut: true, value: func(r *record) string { return shortDuration(elapsed(r)) }, order: orderBy(elapsed)},
 		{letter: "l", names: "TimeLimit", header: "TIME_LIMIT", uncut: true, value: func(r *record) string { return r.limit(shortDuration) }, order: orderBy(limit)},
-		{letter: "L", names: "TimeLeft", header: "TIME_LEFT", uncut: true, order: orderBy(func(r *record) time.Duration { return limit(r) - elapsed(r) }), value: func(r *record) string {
-			return r.limit(func(d time.Duration) string { return shortDuration(d - elapsed(r)) })
-		}},
+		{letter: "L", names: "TimeLeft", header: "TIME_LEFT", uncut: true,
+			order: orderBy(func(r *record) time.Duration { return limit(r) - elapsed(r) }), value: func(r *record) string {
+				return r.limit(func(d time.Duration) string { return shortDuration(d - elapsed(r)) })
+			}},
 		moment("V", "SubmitTime", "SUBMIT_TIME", func(r *record) time.Time { return r.CreatedAt }),
 		moment("S", "StartTime", "START_TIME", (*record).expectedStart),
 		moment("", "EligibleTime", "ELIGIBLE_TIME", (*record).eligible),

@@ -27,7 +27,8 @@ func placeCommand(ctx context.Context, sub *entropy.Submission, files *Files, di
 	if err := files.placeSetup(ctx, spec.Setup, dir); err != nil {
 		return err
 	}
-	if len(spec.Command) > 0 && spec.Cwd == "" && !filepath.IsAbs(spec.Command[0]) && (sub.Array == nil || !strings.Contains(spec.Command[0], placeholder(sub.Array))) {
+	if len(spec.Command) > 0 && spec.Cwd == "" && !filepath.IsAbs(spec.Command[0]) &&
+		(sub.Array == nil || !strings.Contains(spec.Command[0], placeholder(sub.Array))) {
 		place := files.shipCommand
 		if !strings.Contains(spec.Command[0], "/") {
 			place = files.checkScript

@@ -73,7 +73,8 @@ func (f *Flags) resources() (entropy.Resources, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range []struct{ name, flag, amount string }{{entropy.ResourceCPU, "cpus", f.cpus}, {entropy.ResourceMemory, "mem", f.memory}, {entropy.ResourceGPU, "gpus", f.gpus}} {
+	for _, p := range []struct{ name, flag, amount string }{{entropy.ResourceCPU, "cpus", f.cpus},
+		{entropy.ResourceMemory, "mem", f.memory}, {entropy.ResourceGPU, "gpus", f.gpus}} {
 		if p.amount == "" {
 			continue
 		}
@@ -138,10 +139,12 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 			continue
 		}
 		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
-			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).WithHint("upload the file with --input and use --array for its line numbers")
+			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).
+				WithHint("upload the file with --input and use --array for its line numbers")
 		}
 		if len(spec.Lines) == entropy.MaxArray {
-			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("split the file (split -l %d) and submit each part", entropy.MaxArray)
+			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).
+				WithHint("split the file (split -l %d) and submit each part", entropy.MaxArray)
 		}
 		spec.Lines = append(spec.Lines, lines.Text())
 	}

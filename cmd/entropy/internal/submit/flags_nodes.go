@@ -26,12 +26,14 @@ func (f *Flags) setNodes(spec *entropy.JobSpec) error {
 		return err
 	}
 	if f.hostWait != 0 && n.Fewest() == n.Most {
-		return cli.Usagef("--wait-for-host requires a range, such as --nodes 2-4").WithHint("with --nodes %d the job waits for all hosts; use --queue-timeout to limit the wait", n.Most)
+		return cli.Usagef("--wait-for-host requires a range, such as --nodes 2-4").
+			WithHint("with --nodes %d the job waits for all hosts; use --queue-timeout to limit the wait", n.Most)
 	}
 	n.Wait, n.Share, n.Launch = f.hostWait, f.shareHosts, f.launch
 	for _, text := range f.members {
 		if err := addMember(n, text); err != nil {
-			return cli.Usagef("--member %.80q: %v", text, err).WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
+			return cli.Usagef("--member %.80q: %v", text, err).
+				WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
 		}
 	}
 	spec.Nodes = n

@@ -80,7 +80,8 @@ const maxListed = 32
 // base name; a directory comes with everything below it, empty directories too, under its own name.
 func gatherInputs(ctx context.Context, paths []string) (Files, error) {
 	if slices.Contains(paths, "") {
-		return nil, cli.Usagef("--input needs a path, but it is empty").WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
+		return nil, cli.Usagef("--input needs a path, but it is empty").
+			WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
 	}
 	var files Files
 	for _, p := range paths {

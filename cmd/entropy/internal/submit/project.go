@@ -160,7 +160,8 @@ func (files Files) checkExcluded(name string) error {
 		return nil
 	}
 	if _, err := os.Lstat(filepath.Join(files[i].local, name)); err == nil {
-		return cli.Usagef("the job needs %s, but the project does not ship it; use a setup for an installed environment, or include the path with a line that starts with ! in .entropyignore", name)
+		return cli.Usagef("the job needs %s, but the project does not ship it; "+
+			"use a setup for an installed environment, or include the path with a line that starts with ! in .entropyignore", name)
 	}
 	return nil
 }
@@ -195,7 +196,8 @@ func (files Files) checkHidden(a *cli.App, spec, old *entropy.JobSpec) error {
 	}
 	switch {
 	case len(hiding) > 0 && old.Project == nil:
-		return cli.Usagef("the earlier input %s would hide the project's newer version; replace it with --input (with clone or schedule update), or submit the job again with --project", cli.Printable(human.Some(hiding, 5)))
+		return cli.Usagef("the earlier input %s would hide the project's newer version; "+
+			"replace it with --input (with clone or schedule update), or submit the job again with --project", cli.Printable(human.Some(hiding, 5)))
 	case len(hiding) > 0:
 		a.Notef("warning: the earlier input %s hides the project's version", cli.Printable(human.Some(hiding, 5)))
 	case len(kept) > 0:
@@ -211,7 +213,8 @@ func (files *Files) placeSetup(ctx context.Context, setup *entropy.Setup, dir st
 	}
 	r, hasProject := recipe.For(setup), slices.ContainsFunc(*files, func(f inputFile) bool { return f.project })
 	if r.Script == setup.Command && dataFile().MatchString(setup.Command) {
-		return cli.Usagef("the setup %s is neither a command nor a known file: use requirements.txt, uv.lock, environment.yml, or a command that installs from it", strings.TrimSpace(setup.Command))
+		return cli.Usagef("the setup %s is neither a command nor a known file: "+
+			"use requirements.txt, uv.lock, environment.yml, or a command that installs from it", strings.TrimSpace(setup.Command))
 	}
 	for i, name := range append(r.Required, r.Optional...) {
 		if files.has(name) {

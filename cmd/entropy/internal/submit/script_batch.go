@@ -73,7 +73,8 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	s.directives = append([]directive{{1, b.Translation.Words}}, s.directives...)
 	overrides := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(Flags).Register(overrides)
-	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout", "partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
+	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout",
+		"partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
 		if at := slices.Index(b.Translation.Words, "--"+flag); at >= 0 && given.Has(option) {
 			_ = overrides.Set(flag, b.Translation.Words[at+1]) // the directive reports an invalid value
 		}

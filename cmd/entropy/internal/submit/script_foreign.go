@@ -113,8 +113,9 @@ func readPBS(words []string, o slurm.Options, ignored func(what string)) {
 
 // slurmVariables and pbsVariables are what scripts for these schedulers look for.
 const (
-	slurmVariables = `export SLURM_JOB_ID="$ENTROPY_JOB_ID" SLURM_JOBID="$ENTROPY_JOB_ID" SLURM_ARRAY_TASK_ID="$ENTROPY_INDEX" SLURM_ARRAY_JOB_ID="${ENTROPY_JOB_ID%.*}" SLURM_SUBMIT_DIR="$PWD"; `
-	pbsVariables   = `export PBS_JOBID="$ENTROPY_JOB_ID" PBS_ARRAY_INDEX="$ENTROPY_INDEX" PBS_ARRAYID="$ENTROPY_INDEX" PBS_O_WORKDIR="$PWD"; `
+	slurmVariables = `export SLURM_JOB_ID="$ENTROPY_JOB_ID" SLURM_JOBID="$ENTROPY_JOB_ID" ` +
+		`SLURM_ARRAY_TASK_ID="$ENTROPY_INDEX" SLURM_ARRAY_JOB_ID="${ENTROPY_JOB_ID%.*}" SLURM_SUBMIT_DIR="$PWD"; `
+	pbsVariables = `export PBS_JOBID="$ENTROPY_JOB_ID" PBS_ARRAY_INDEX="$ENTROPY_INDEX" PBS_ARRAYID="$ENTROPY_INDEX" PBS_O_WORKDIR="$PWD"; `
 )
 
 // adopt makes directives of the lines for other schedulers: those of the script's own

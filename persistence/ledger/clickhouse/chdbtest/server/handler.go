@@ -61,7 +61,8 @@ func (h *handler) serve(r *http.Request) ([]byte, error) {
 		name, password = r.Header.Get("X-ClickHouse-User"), r.Header.Get("X-ClickHouse-Key")
 	}
 	if name != h.user || password != h.password {
-		return nil, &exception{authenticationFailed, fmt.Sprintf("Code: 516. DB::Exception: %s: Authentication failed: password is incorrect, or there is no user with such name. (AUTHENTICATION_FAILED)", name)}
+		return nil, &exception{authenticationFailed, fmt.Sprintf(
+			"Code: 516. DB::Exception: %s: Authentication failed: password is incorrect, or there is no user with such name. (AUTHENTICATION_FAILED)", name)}
 	}
 	var body io.Reader = r.Body
 	if q.Get("decompress") == "1" {
