@@ -10,9 +10,6 @@ import (
 
 // Wait implements entropy.Service.
 func (s *System) Wait(ctx context.Context, ids []entropy.JobID, limit time.Duration) ([]*entropy.Job, error) {
-	if len(ids) > entropy.MaxBatch {
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d jobs in one wait, at most %d are allowed", len(ids), entropy.MaxBatch)
-	}
 	limited, cancel := context.WithTimeout(ctx, max(limit, 0))
 	defer cancel()
 	var ended []*entropy.Job
@@ -37,9 +34,6 @@ func (s *System) Wait(ctx context.Context, ids []entropy.JobID, limit time.Durat
 
 // WaitAny implements entropy.Service.
 func (s *System) WaitAny(ctx context.Context, ids []entropy.JobID, limit time.Duration) ([]*entropy.Job, error) {
-	if len(ids) > entropy.MaxBatch {
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d jobs in one wait, at most %d are allowed", len(ids), entropy.MaxBatch)
-	}
 	limited, cancel := context.WithTimeout(ctx, max(limit, 0))
 	defer cancel()
 	keys := make([]string, len(ids))

@@ -36,6 +36,7 @@ var behaviors = map[string]func(*testing.T, serveFunc){
 	"Children": children, "CancelTree": cancelTree, "Mail": mail, "ProgressAndOutput": progressAndOutput,
 	"Artifacts": artifacts, "InputsAndSecrets": inputsAndSecrets, "Validation": validation, "Command": command,
 	"Dependencies": dependencies, "Array": array, "Schedule": schedule,
+	"ManyCalls": manyCalls, "CanceledContext": canceledContext, "Copies": copies,
 }
 
 func testBehavior(t *testing.T, serve serveFunc) {
@@ -373,4 +374,38 @@ func schedule(t *testing.T, serve serveFunc) {
 	must(lab.CreateSchedule(ctx, entropy.ScheduleSpec{Name: "yearly", Cron: "@yearly", Job: job.Spec{Handler: "work"}}, entropy.Operation{}))
 	fired := must(lab.FireSchedule(ctx, "yearly", entropy.Operation{}))
 	equal(t, "the state", must(entropy.Attach(lab, fired.ID).Wait(ctx)).State, entropy.Succeeded)
+}
+
+// manyCalls waits for more jobs than one request can name.
+func manyCalls(t *testing.T, serve serveFunc) {
+	lab := serve(t, work.Handle(echo))
+	calls, done := must(work.StartAll(t.Context(), lab, make([]string, entropy.MaxBatch+1))), 0
+	for d := range job.Each(t.Context(), lab, calls) {
+		if done++; d.Err != nil {
+			t.Fatal(d.Err)
+		}
+	}
+	equal(t, "the number of results", done, len(calls))
+}
+
+func canceledContext(t *testing.T, serve serveFunc) {
+	lab := serve(t, work.Handle(echo))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := work.Start(ctx, lab, "x"); !strings.Contains(fmt.Sprint(err), "context canceled") {
+		t.Errorf("got %v, want a cancellation", err)
+	}
+	equal(t, "the number of jobs", len(must(lab.Jobs(t.Context(), entropy.JobFilter{})).Jobs), 0)
+}
+
+// copies changes the jobs that it is given, which must not change the stored one.
+func copies(t *testing.T, serve serveFunc) {
+	lab := serve(t, work.Handle(echo))
+	call := must(work.Start(t.Context(), lab, "x", job.With(func(s *job.Spec) { s.Labels = map[string]string{"a": "1"} })))
+	must(call.Result(t.Context()))
+	j := must(call.Job(t.Context()))
+	j.Spec.Labels["a"], j.Result[1] = "2", 'y'
+	must(lab.Jobs(t.Context(), entropy.JobFilter{})).Jobs[0].Spec.Labels["a"] = "3"
+	j = must(call.Job(t.Context()))
+	equal(t, "the label and the result", j.Spec.Labels["a"]+string(j.Result), `1"x"`)
 }

@@ -4,7 +4,7 @@
 //
 // Serve and Memory run the actors of a real control plane and the handler code of a real worker,
 // so validation, scheduling, retries and limits are those of production. They need no cgo, port
-// or process, and work in a [testing/synctest] bubble, where delays and timeouts take no real time.
+// or process, and work in a [testing/synctest] bubble, which skips delays and timeouts.
 //
 // They differ from production in these ways:
 //   - Leases and ACKs never expire, and nothing is pruned.

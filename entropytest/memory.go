@@ -33,7 +33,7 @@ type services interface {
 func NewMemory() *Memory {
 	journal, files := memjournal.Open(memjournal.New()), memjournal.NewFiles()
 	system, err := actors.Start(context.Background(), actors.Config{
-		Journal: orderedJournal{journal}, Numbers: journal, Store: files, Checkpoints: files,
+		Journal: memoryJournal{journal}, Numbers: journal, Store: files, Checkpoints: files,
 		Conductor: newConductor(), Version: "memory",
 		CheckNotify: func(context.Context, *entropy.JobSpec) error { return nil }, // a test cannot configure targets
 	})
@@ -48,6 +48,14 @@ func (m *Memory) Fabric() Fabric {
 	return Fabric{Service: m, Worker: func(name entropy.WorkerID) entropy.WorkerService {
 		return entropy.AsWorker(m, Principal(name))
 	}}
+}
+
+// Submit implements [entropy.Service]. Like a client, it submits nothing once ctx has ended.
+func (m *Memory) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return m.services.Submit(ctx, subs)
 }
 
 // Claim implements [entropy.WorkerService]. It withdraws the claim when ctx ends. A real control

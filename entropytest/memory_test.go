@@ -5,9 +5,11 @@ import (
 	"errors"
 	"reflect"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 	"weak"
 
 	"github.com/entropy-fabric/entropy"
@@ -114,8 +116,9 @@ func TestServeStopsHandlersWhenTheTestEnds(t *testing.T) {
 func TestMemoryIsCollected(t *testing.T) {
 	m := entropytest.NewMemory()
 	register(t, m)
-	h := must(job.Start(t.Context(), m, job.Spec{Command: []string{"true"}, NotBefore: new(time.Now().Add(time.Hour))}))
-	stored := weak.Make(must(h.Job(t.Context())).Spec.NotBefore) // the journal shares it
+	name := strings.Repeat("n", 64)
+	must(job.Start(t.Context(), m, job.Spec{Name: name, Command: []string{"true"}, NotBefore: new(time.Now().Add(time.Hour))}))
+	stored := weak.Make(unsafe.StringData(name)) // the journal shares it
 	runtime.GC()
 	equal(t, "whether the job is kept while m is in use", stored.Value() != nil, true)
 	runtime.KeepAlive(m)

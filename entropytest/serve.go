@@ -31,6 +31,9 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	w := &worker{t: t, memory: m, service: m.Fabric().Worker(serveName),
 		handlers: map[string]job.Func{}, running: map[entropy.AssignmentID]*run{}}
 	for _, h := range handlers {
+		if w.handlers[h.Name] != nil {
+			t.Fatalf("there are two handlers for %q", h.Name)
+		}
 		w.handlers[h.Name] = h.Do
 	}
 	registered, err := w.service.Register(context.Background(), entropy.Registration{

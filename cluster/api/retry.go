@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -50,5 +49,8 @@ func (s *Server) mayChangeRetry(ctx context.Context, j *entropy.Job, c *entropy.
 			WithHint("retry it without --setup, --project and --env, or copy it with entropy clone and give each variable a value")
 	}
 	c.Apply(&spec)
-	return cmp.Or(noneHidden(&spec), s.checkSecrets(ctx, &spec))
+	if err := s.checkSecrets(ctx, &spec); err != nil {
+		return entropy.AsError(err).WithHint("retry it without --setup, --project and --env")
+	}
+	return noneHidden(&spec)
 }

@@ -73,6 +73,7 @@ func orderEvent(n int, withID bool, chance *rand.Rand) json.RawMessage {
 		id = entropy.NewID()
 	}
 	return fmt.Appendf(nil,
-		`{"id":%q,"ts":%q,"event_type":"step.completed","entity_id":"supplier:%d","correlation_id":"order-%d","source":{"system":"shop"},"tags":{"step":%q},"attrs":{"latency_ms":%.1f}}`,
+		`{"id":%q,"ts":%q,"event_type":"step.completed","entity_id":"supplier:%d","correlation_id":"order-%d",`+
+			`"source":{"system":"shop"},"tags":{"step":%q},"attrs":{"latency_ms":%.1f}}`,
 		id, time.Date(2026, 1, 5, 0, 0, n, 0, time.UTC).Format(time.RFC3339), order%20, order, steps[n%len(steps)], 500*math.Exp(0.3*chance.NormFloat64()))
 }

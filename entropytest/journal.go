@@ -1,0 +1,69 @@
+package entropytest
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
+)
+
+// memoryJournal adapts the in-memory journal to users' tests.
+//
+// It makes equal jobs start in the order of their submission. The scheduler orders them by the
+// millisecond in which they became eligible, and then by ID. With a real disk two calls seldom
+// share a millisecond; in memory they often do, and a test's order would vary.
+type memoryJournal struct{ *memjournal.Journal }
+
+// Tap adds each job's number, as nanoseconds, to the time that the scheduler sees. The stored
+// job is not changed.
+func (o memoryJournal) Tap(f func([]entropy.Change)) {
+	o.Journal.Tap(func(batch []entropy.Change) {
+		batch = slices.Clone(batch)
+		for i := range batch {
+			if j, ok := batch[i].State.(*entropy.Job); ok && j.State == entropy.Pending {
+				j = j.Clone()
+				j.EligibleAt = new(j.EligibleAt.Add(time.Duration(o.number(j))))
+				batch[i].State = j
+			}
+		}
+		f(batch)
+	})
+}
+
+// number returns the number of a job, or of its array.
+func (o memoryJournal) number(j *entropy.Job) uint64 {
+	if member := j.Spec.Array; member != nil {
+		return o.Store.State(entropy.Entity(entropy.KindArray, string(member.Of))).(*entropy.Array).Number
+	}
+	return j.Number
+}
+
+// Job decodes a job as the real journal does, so that the caller shares no memory with it.
+func (o memoryJournal) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	j, err := o.Journal.Job(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return decoded(j)
+}
+
+// Jobs does the same for a page.
+func (o memoryJournal) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+	page, err := o.Journal.Jobs(ctx, f)
+	for i := 0; i < len(page.Jobs) && err == nil; i++ {
+		page.Jobs[i], err = decoded(page.Jobs[i])
+	}
+	return page, cmp.Or(ctx.Err(), err)
+}
+
+func decoded(j *entropy.Job) (*entropy.Job, error) {
+	record, recordErr := j.EncodeRecord()
+	spec, specErr := j.EncodeSpec()
+	if err := cmp.Or(recordErr, specErr); err != nil {
+		return nil, err
+	}
+	return entropy.DecodeJob(record, spec)
+}
