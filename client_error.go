@@ -1,6 +1,7 @@
 package entropy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -215,9 +216,7 @@ func (c *Client) notEntropy(req *http.Request, resp *http.Response, media string
 		return Errorf(code, "a proxy in front of %s answered %s", c.base(), resp.Status).
 			WithHint("check the proxy and that the control plane is running, then try again")
 	}
-	if media == "" {
-		media = "no content type"
-	}
+	media = cmp.Or(media, "no content type")
 	return Errorf(CodeUnavailable, "%s is not an Entropy control plane: it answered %s with %s", c.base(), resp.Status, media).
 		WithHint("check ENTROPY_SERVER or --server: the control plane listens on port 7600 by default")
 }

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -154,9 +155,7 @@ func jobsIn(sub *entropy.Submission) int {
 // inherit gives a child its parent's tenant, and refuses one that would have more rights.
 func inherit(parent *entropy.Job, sub *entropy.Submission) error {
 	spec := &sub.Spec
-	if spec.Tenant == "" {
-		spec.Tenant = parent.Spec.Tenant
-	}
+	spec.Tenant = cmp.Or(spec.Tenant, parent.Spec.Tenant)
 	if spec.Priority == 0 {
 		spec.Priority = min(0, parent.Spec.Priority)
 	}

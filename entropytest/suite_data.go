@@ -2,6 +2,7 @@ package entropytest
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -121,9 +122,7 @@ func testLogs(s *suite) {
 	get := func(q entropy.LogQuery) entropy.LogChunk {
 		s.Helper()
 		q.JobID = id
-		if q.Stream == "" {
-			q.Stream = "stdout"
-		}
+		q.Stream = cmp.Or(q.Stream, "stdout")
 		c, err := s.Service.Log(s.ctx, q)
 		s.must(err)
 		return c

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -138,10 +139,7 @@ func (a *actor) quietest() (id entropy.AssignmentID) {
 			id = m.AssignmentID
 		}
 	}
-	if id == "" {
-		return a.assignment
-	}
-	return id
+	return cmp.Or(id, a.assignment)
 }
 
 // renewed notes that a worker was heard that names an assignment. It reports false for one

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -177,9 +178,7 @@ func (h *handlers) begin(it *supervisor.StartItem) {
 	r := &handlerRun{Attempt: handler.NewAttempt(), h: h, item: *it}
 	id, spec := it.Assignment.AssignmentID, &it.Assignment.Spec
 	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
-	if l.Grace == 0 {
-		l.Grace = h.conf.Grace
-	}
+	l.Grace = cmp.Or(l.Grace, h.conf.Grace)
 	if spec.RunTimeout > 0 {
 		l.Timeout = boottime.Now() + spec.RunTimeout.D()
 	}

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -121,9 +122,7 @@ func (p *inputPlace) copy(cached string, in *entropy.Input) error {
 		}
 	}
 	mode := fs.FileMode(in.Mode) & 0o777
-	if mode == 0 {
-		mode = 0o644
-	}
+	mode = cmp.Or(mode, 0o644)
 	if p.own {
 		mode |= 0o200
 	}

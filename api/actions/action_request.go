@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -288,12 +289,7 @@ func (a *Action) orderEnvelope(o *ActionOrder) (core.Event, error) {
 // isOrderAttr reports whether a reader may take name for one of an order's attrs: some
 // do not heed the case.
 func isOrderAttr(name string) bool {
-	for _, own := range orderAttrs {
-		if strings.EqualFold(name, own) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(orderAttrs, func(own string) bool { return strings.EqualFold(name, own) })
 }
 
 // ActionProgress is the last word of an executor on its way. It is kept in memory.

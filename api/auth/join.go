@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"encoding/hex"
 	"slices"
 	"strings"
@@ -274,9 +275,7 @@ func IsTicket(text string) bool { return strings.HasPrefix(text, ticketPrefix) }
 // String returns the text of the ticket, its secret included.
 func (t Ticket) String() string {
 	pin := t.CAPin
-	if pin == "" {
-		pin = noPin
-	}
+	pin = cmp.Or(pin, noPin)
 	return ticketPrefix + t.ClusterID + "." + pin + "." + t.Secret
 }
 

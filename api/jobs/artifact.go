@@ -23,10 +23,7 @@ type Artifact struct {
 
 // Perm returns the permission bits of the file.
 func (a *Artifact) Perm() uint32 {
-	if a.Mode == 0 {
-		return 0o644
-	}
-	return a.Mode
+	return cmp.Or(a.Mode, 0o644)
 }
 
 // ArtifactQuery selects files that a job left.

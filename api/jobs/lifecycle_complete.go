@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -202,10 +203,7 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 func (c *Complete) fleet() fleetView { return fleetView{c.Eligible, c.NobodyLeft, c.Needed} }
 
 func orReason(r, d Reason) Reason {
-	if r == "" {
-		return d
-	}
-	return r
+	return cmp.Or(r, d)
 }
 
 // evidence records a completion that changes nothing, and the answer it got.

@@ -74,9 +74,7 @@ func (e *embedded) options() (*server.Options, error) {
 	if e.port != 0 {
 		o.Port = e.port
 	}
-	if o.Port == 0 {
-		o.Port = server.RANDOM_PORT
-	}
+	o.Port = cmp.Or(o.Port, server.RANDOM_PORT)
 	if e.cfg.TLS != nil {
 		// A client may begin with TLS, or wait for the server's greeting as most do by
 		// default: the greeting holds no secret, and nothing is accepted before TLS.

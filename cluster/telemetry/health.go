@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -52,9 +53,7 @@ func (h *Health) Ready() error {
 		}
 		e := entropy.AsError(err)
 		failed = append(failed, fmt.Sprintf("%s: %s", name, e.Message))
-		if hint == "" {
-			hint = e.Hint
-		}
+		hint = cmp.Or(hint, e.Hint)
 	}
 	if failed == nil {
 		return nil

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -97,9 +98,7 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 
 // Open prepares for a caller that paces the rounds itself. It must call Close.
 func (s *Ship) Open(w io.Writer) {
-	if s.Every == 0 {
-		s.Every = time.Second / 2
-	}
+	s.Every = cmp.Or(s.Every, time.Second/2)
 	if s.LogLimit == 0 {
 		s.LogLimit = 32 << 20
 	}

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"time"
@@ -92,9 +93,7 @@ func actionMark(e *entropy.Event) *ActionMark {
 	if e.Type == entropy.ActionFailedType || e.Type == entropy.ActionRetryingType {
 		m.Reason, m.Kind = at.Reason, at.Kind
 		for _, other := range []string{at.Reason, "unknown"} {
-			if m.Kind == "" {
-				m.Kind = other
-			}
+			m.Kind = cmp.Or(m.Kind, other)
 		}
 	}
 	return m

@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -70,9 +71,7 @@ func LastLine(text string) string {
 		switch line = strings.TrimSpace(line); {
 		case line == "" || strings.Contains(line, " --help'"):
 		case strings.HasPrefix(line, `time="`) && !strings.Contains(line, "level=fatal"): // nerdctl's message is a fatal one
-			if logged == "" {
-				logged = line
-			}
+			logged = cmp.Or(logged, line)
 		default:
 			return line
 		}

@@ -3,6 +3,7 @@
 package strictjson
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -84,9 +85,7 @@ func structOf(t reflect.Type) *shape {
 		if name == "-" || !f.IsExported() {
 			continue
 		}
-		if name == "" {
-			name = f.Name
-		}
+		name = cmp.Or(name, f.Name)
 		sh.fields[name] = len(sh.subs)
 		if f.Tag.Get("check") == "later" { // each of a list
 			sh.subs = append(sh.subs, &shape{kind: listShape, elem: &shape{kind: laterShape}})

@@ -185,10 +185,7 @@ func scheduledEnd(j *entropy.ScheduledJob) string {
 }
 
 func zoneOf(s *entropy.ScheduleInfo) string {
-	if s.Zone == "" {
-		return "UTC"
-	}
-	return s.Zone
+	return cmp.Or(s.Zone, "UTC")
 }
 
 func scheduleShowCommand(a *cli.App) *cobra.Command {
