@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // outside is a fabric whose bus is a cluster of servers that are not ours.
@@ -141,6 +142,7 @@ func (o *outside) ended(n int) {
 // disks wiped, with work under way: what the executor holds arrives, and every
 // journaled fact is on the bus again.
 func TestExternalClusterEndToEnd(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("three servers take their time")

@@ -90,6 +90,7 @@ func (d *detections) times(of func(detection) time.Duration) string {
 // running elsewhere, long before its lease ends. The lease is of 15 s;
 // of wan, which takes its time, of two minutes.
 func TestKillIsWitnessed(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	ttl, env := 15*time.Second, []string{"PROFILE=" + *profile}
 	if *profile == "wan" {

@@ -10,6 +10,7 @@
 //	follow -later PREFIX [...]      set $HINT to that command instead, to start a server with it
 //	port IP NAME                    set $NAME to a free TCP port of a loopback address
 //	program PATH                    require an outside program, which makes it an integration test
+//	slow                            make it an integration test, to keep make test short
 //	release COMMIT                  require bin/entropy-COMMIT, which makes it an integration test
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
@@ -38,7 +39,7 @@ import (
 )
 
 // integrationOnly matches the scripts that the quick tier skips.
-var integrationOnly = regexp.MustCompile(`(?m)^(release|program) `)
+var integrationOnly = regexp.MustCompile(`(?m)^(release |program |slow$)`)
 
 func TestJourneys(t *testing.T) {
 	if os.Geteuid() == 0 {
@@ -48,7 +49,10 @@ func TestJourneys(t *testing.T) {
 		Dir:                 stage,
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(5 * time.Minute)),
-		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort, "program": requireProgram},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort, "program": requireProgram,
+			"slow": func(ts *testscript.TestScript, _ bool, _ []string) {
+				testenv.Integration(ts.Value(testKey{}).(testing.TB))
+			}},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
 			env.Values[testKey{}] = env.T()

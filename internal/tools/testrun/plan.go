@@ -36,7 +36,7 @@ var endToEnd = []string{"./internal/testing/hostcheck", "./cluster/dashboard", "
 
 // waiting are the packages that wait more than they compute. They start first, and the
 // others use the processors meanwhile.
-var waiting = []string{module + "/fabric", module + "/cmd/entropy", module + "/cluster/executor"}
+var waiting = []string{module + "/fabric", module + "/journeys", module + "/cmd/entropy", module + "/cluster/executor"}
 
 // batch is one go test command. The batches of a tier run at the same time.
 type batch struct {
