@@ -396,6 +396,16 @@ func canceledContext(t *testing.T, serve serveFunc) {
 		t.Errorf("got %v, want a cancellation", err)
 	}
 	equal(t, "the number of jobs", len(must(lab.Jobs(t.Context(), entropy.JobFilter{})).Jobs), 0)
+
+	h := must(job.Start(t.Context(), lab, job.Spec{Handler: "unserved", Actor: true}))
+	if _, err := lab.Cancel(ctx, h.ID(), entropy.Operation{}); err == nil {
+		t.Error("Cancel succeeded")
+	}
+	if _, err := lab.(entropy.ActorService).Send(ctx, h.ID(), entropy.Outgoing{Body: []byte("1")}); err == nil {
+		t.Error("Send succeeded")
+	}
+	j := must(h.Job(t.Context()))
+	equal(t, "the job's state and version", fmt.Sprint(j.State, " ", j.Version), "pending 1")
 }
 
 // copies changes the jobs that it is given, which must not change the stored one.

@@ -41,10 +41,11 @@ func (o memoryJournal) number(j *entropy.Job) uint64 {
 	return j.Number
 }
 
-// Job decodes a job as the real journal does, so that the caller shares no memory with it.
+// Job behaves like the real journal's: it fails once ctx has ended, which stops every call about a
+// job, and its result shares no memory with the stored job.
 func (o memoryJournal) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	j, err := o.Journal.Job(ctx, id)
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
 	return decoded(j)

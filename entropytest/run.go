@@ -1,6 +1,7 @@
 package entropytest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -82,7 +83,7 @@ func (r *run) prepare(ctx context.Context) (*job.Run, error) {
 		}
 	}
 	current := &job.Run{Files: r, JobID: r.JobID, AssignmentID: r.AssignmentID, Attempt: r.Attempt,
-		Payload: r.Spec.Payload, Env: map[string]string{}, GPUs: r.GPUs}
+		Payload: bytes.Clone(r.Spec.Payload), Env: map[string]string{}, GPUs: r.GPUs}
 	maps.Copy(current.Env, r.Spec.Env)
 	for name, ref := range r.Spec.Secrets {
 		value, err := readSecret(ref)

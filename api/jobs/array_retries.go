@@ -42,7 +42,9 @@ func (j *Job) OriginalArray() core.JobID {
 
 // RetriesFilter selects the retries that [Job.FollowRetries] needs for an array.
 func (j *Job) RetriesFilter() JobFilter {
-	return JobFilter{Tenant: j.TenantName(), Labels: map[string]string{LabelRetryOf: string(j.OriginalArray())}, Limit: core.MaxBatch}
+	labels := map[string]string{LabelRetryOf: string(j.OriginalArray())}
+	// Older jobs with this label retry a pruned array that had the same ID.
+	return JobFilter{Tenant: j.TenantName(), Labels: labels, Since: j.CreatedAt, Limit: core.MaxBatch}
 }
 
 // FollowRetries returns the job that stands for each of some members of the array j: the member if

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -22,14 +24,18 @@ func (s *Server) mayChangeRetries(ctx context.Context, r *entropy.BulkRequest) e
 		if err != nil {
 			return err
 		}
-		check := func(shown *entropy.Job) (bool, error) { return true, s.mayChangeRetry(ctx, shown, c) }
-		if _, err := check(s.shown(ctx, j)); err != nil {
+		if err := s.mayChangeRetry(ctx, s.shown(ctx, j), c); err != nil {
 			return err
 		}
-		if j.Array != nil { // each member runs as its latest retry did, which may have added variables
-			if err := s.eachJob(ctx, j.RetriesFilter(), check); err != nil {
-				return err
-			}
+		if j.Array == nil {
+			continue
+		}
+		// Each member runs as its latest retry did, which may have changed the variables or the code.
+		err = s.eachJob(ctx, j.RetriesFilter(), func(retry *entropy.Job) (bool, error) {
+			return true, cmp.Or(s.mayChangeRetry(ctx, retry, c), checkInheritedCode(ctx, j, retry, c))
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -53,4 +59,16 @@ func (s *Server) mayChangeRetry(ctx context.Context, j *entropy.Job, c *entropy.
 		return entropy.AsError(err).WithHint("retry it without --setup, --project and --env")
 	}
 	return noneHidden(&spec)
+}
+
+// checkInheritedCode refuses to give new variables to code that another user's retry brought
+// into an array. The array itself still shows its own project and setup.
+func checkInheritedCode(ctx context.Context, array, retry *entropy.Job, c *entropy.RetryChanges) error {
+	foreign := c.Project == nil && !reflect.DeepEqual(retry.Spec.Project, array.Spec.Project) ||
+		c.Setup == nil && !reflect.DeepEqual(retry.Spec.Setup, array.Spec.Setup)
+	if len(c.Env) == 0 || !foreign || retry.Principal == entropy.PrincipalFrom(ctx).String() {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeConflict, "%s changed the project or setup of array %s in retry %s, and that code would get your variables",
+		retry.Principal, array.ID, retry.ID).WithHint("give your own with --project or --setup")
 }

@@ -93,6 +93,8 @@ class JobArray(Sequence[Job]):
         first = whole["labels"][RETRY_OF] if whole.get("retry_of") else self.id
         children: Dict[str, List[Job]] = {}
         for retry in self._client.jobs(tenant=whole["tenant"], labels={RETRY_OF: first}):  # the newest first
+            if retry.created_at < Job(self._client, whole).created_at:  # it retries a pruned array that had this ID
+                break
             children.setdefault(retry.info.get("retry_of") or "", []).append(retry)
         jobs = []
         for job in self._jobs:
