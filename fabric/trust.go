@@ -3,6 +3,7 @@ package fabric
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
+	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
 // openIdentity opens, and at the first start makes, what the control plane proves
@@ -108,3 +110,7 @@ func (c *Control) warnInsecure(logger *slog.Logger) {
 		logger.Warn("serving plain HTTP to other hosts: tokens, keys and output are not encrypted", "listen", c.listener.Addr().String())
 	}
 }
+
+// ReadRoots reads the certificates of authorities from a PEM file, for
+// [WorkerConfig] and [entropy.ClientConfig]; nil, the system's, for no file.
+func ReadRoots(file string) (*x509.CertPool, error) { return connect.ReadRoots(file) }

@@ -272,8 +272,7 @@ func (r *Registry) Info(id entropy.WorkerID) (entropy.WorkerInfo, bool) {
 
 func (r *Registry) info(s *seat) entropy.WorkerInfo {
 	return entropy.WorkerInfo{Worker: *s.worker, LastHeartbeat: s.beat, HeartbeatSeq: s.seq,
-		Running: s.running, Spooled: s.spooled, Load: s.load, Copies: r.copies(s),
-		Evacuation: s.evacuation, Warnings: s.warnings}
+		Running: s.running, Spooled: s.spooled, Load: s.load, Copies: r.copies(s), Evacuation: s.evacuation, Warnings: s.warnings}
 }
 
 // outageWindow is how close together reboots count as one outage.

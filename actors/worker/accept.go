@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // claims asks for work while there are free slots, one claim at a time, until
@@ -180,7 +181,7 @@ func acceptBudget(a *entropy.Assignment) time.Duration {
 }
 
 func refusal(a *entropy.Assignment, err error, transient bool) entropy.Refusal {
-	return entropy.Refusal{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: cut(err.Error()), Transient: transient}
+	return entropy.Refusal{JobID: a.JobID, AssignmentID: a.AssignmentID, Message: handler.Cut(err.Error()), Transient: transient}
 }
 
 // preflight says why an assignment cannot run here, before it is ACKed. Space

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -430,7 +431,7 @@ func (s *session) giveUp(r *result, why string) {
 	x.Files = nil
 	c := &x.Completion
 	if c.Artifacts = nil; c.Outcome == entropy.OutcomeSucceeded {
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(why), nil
+		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(why), nil
 	} else {
 		c.Notes = append(slices.Clip(c.Notes), "its artifacts were not kept: "+why)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -257,7 +258,7 @@ func (j *evacuee) conclude(d *jobDelivery) {
 	case d.verdict != entropy.VerdictAccepted:
 		j.State, j.Detail = entropy.EvacuatedUnsaved, "the control plane no longer wanted this attempt ("+string(d.verdict)+")"
 	case d.unsaved != "":
-		j.State, j.Detail = entropy.EvacuatedUnsaved, cut("its last checkpoint was not uploaded: "+d.unsaved)
+		j.State, j.Detail = entropy.EvacuatedUnsaved, handler.Cut("its last checkpoint was not uploaded: "+d.unsaved)
 	case c.Reason != entropy.ReasonEvacuate:
 		j.State, j.Detail = entropy.EvacuatedFinished, cmp.Or(c.Message, string(c.Outcome))
 	case !j.asked:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/host/power"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -105,7 +106,7 @@ func (t *triggers) setLocal(trigger string, d demand, warning string) (fresh boo
 	defer t.mu.Unlock()
 	t.set(trigger, d)
 	fresh = warning != "" && t.warnings[trigger] == ""
-	if t.warnings[trigger] = cut(warning); warning == "" {
+	if t.warnings[trigger] = handler.Cut(warning); warning == "" {
 		delete(t.warnings, trigger)
 	}
 	return fresh
@@ -145,7 +146,7 @@ func (t *triggers) combined() demands {
 			reasons = append(reasons, d.reason)
 		}
 	}
-	all.local = cut(strings.Join(reasons, "; "))
+	all.local = handler.Cut(strings.Join(reasons, "; "))
 	return all
 }
 

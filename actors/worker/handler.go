@@ -98,5 +98,3 @@ func RetryAfter(err error, d time.Duration) error { return handler.RetryAfter(er
 // Snooze returns an error that ends the attempt without spending one. The next attempt follows
 // after d, at most a day. A job that may not be retried fails.
 func Snooze(d time.Duration) error { return handler.Snooze(d) }
-
-func cut(s string) string { return handler.Cut(s) }

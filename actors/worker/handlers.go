@@ -196,7 +196,7 @@ func (r *handlerRun) main() {
 		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(),
 		maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
 	if r.item.Broken != "" {
-		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut(r.item.Broken)
+		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.item.Broken)
 		if r.item.Stopped != "" {
 			x.Completion.Outcome, x.Completion.Reason = entropy.OutcomeStopped, r.item.Stopped
 		}
@@ -232,7 +232,7 @@ func (r *handlerRun) describe(run *Run, x *spool.Exit) {
 		return // it never asked for a directory
 	}
 	if err := workspace.Gather(context.Background(), x, spec, workspace.Wanted{Workdir: run.dir.Scratch(), Artifacts: run.dir.Artifacts()}); err != nil {
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(err.Error()), nil
+		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(err.Error()), nil
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -63,7 +64,7 @@ func passes(err error) bool {
 // noteLoss adds a note about a part of a result that will never be stored, and logs it. A superseded
 // upload is no reason to warn: usually the result was accepted whole, and only the answer was lost.
 func (s *session) noteLoss(r *result, what string, err error) {
-	r.losses = append(r.losses, cut(what+": "+err.Error()))
+	r.losses = append(r.losses, handler.Cut(what+": "+err.Error()))
 	if entropy.ErrorCode(err) == entropy.CodeSuperseded {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -112,10 +113,10 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 		case c.Outcome != entropy.OutcomeSucceeded:
 		case errors.Is(why, errAltered) && x.BootID != "" && x.BootID != s.n.conf.bootID:
 			c.Outcome, c.Reason, c.Result, c.ExitCode = entropy.OutcomeStopped, entropy.ReasonContract, nil, nil
-			c.Message = cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))
+			c.Message = handler.Cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))
 		case r.exit.Files[i].Needed:
 			c.Outcome, c.Reason, c.Result, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, nil, true
-			c.Message = cut(fmt.Sprintf("artifact %s: %v", a.Name, why))
+			c.Message = handler.Cut(fmt.Sprintf("artifact %s: %v", a.Name, why))
 		}
 	}
 	c.Notes = slices.Clone(c.Notes)

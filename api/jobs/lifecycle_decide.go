@@ -74,8 +74,7 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 		state = Scheduled
 	}
 	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number,
-		State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked,
-		Inherited: c.Inherited, Lineage: c.Lineage})
+		State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked, Inherited: c.Inherited, Lineage: c.Lineage})
 	if c.Hold {
 		d.Events = append(d.Events, JobEvent{Type: JobHeld, TS: now})
 	}

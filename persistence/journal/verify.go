@@ -127,8 +127,7 @@ func (v *verifier) look() error {
 // part returns who does a part of the work.
 func (v *verifier) part(c *conn) *verifier {
 	return &verifier{Report: &Report{ClusterID: v.ClusterID, Seq: v.Seq, States: make(map[entropy.State]uint64)},
-		ctx: v.ctx, c: c, progress: v.progress, based: v.based,
-		claims: make(map[entropy.WorkerID]*Claim)}
+		ctx: v.ctx, c: c, progress: v.progress, based: v.based, claims: make(map[entropy.WorkerID]*Claim)}
 }
 
 // add takes over what a part has found. The parts come in order.

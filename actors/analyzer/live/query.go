@@ -62,8 +62,7 @@ func (e *engine) health() entropy.EntropyHealth {
 	return entropy.EntropyHealth{Series: h.Series, Cases: h.Cases, Open: len(e.book.open),
 		Evicted: h.Evicted, CasesCut: h.CasesCut, Events: e.events, Duplicates: h.Duplicates,
 		Skewed: h.Skewed + e.skewed, Reordered: h.Reordered, Unlearned: h.Unlearned,
-		Tests: h.Tests, Limit: analyzer.Finite(h.Limit), FalseAlarms: analyzer.Finite(h.Expected),
-		Deviations: e.deviations, Predictions: e.predictions}
+		Tests: h.Tests, Limit: analyzer.Finite(h.Limit), FalseAlarms: analyzer.Finite(h.Expected), Deviations: e.deviations, Predictions: e.predictions}
 }
 
 // Numbers of points of one answer.

@@ -252,7 +252,7 @@ func (x *explainer) absent() (why []string, fix string) {
 		case w.Quarantined:
 			why = append(why, string(w.ID)+" is quarantined")
 		case w.EvacuationReason() != "":
-			why = append(why, string(w.ID)+" is evacuated"+bracket(w.EvacuationReason()))
+			why = append(why, string(w.ID)+" is evacuated"+human.InBrackets(w.EvacuationReason()))
 		default:
 			why = append(why, string(w.ID)+" is draining")
 		}
@@ -267,7 +267,7 @@ func (x *explainer) absent() (why []string, fix string) {
 func (x *explainer) policies() {
 	q, name := x.g.queue, x.g.spec.Queue
 	if q.policy.Paused {
-		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
+		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, human.InBrackets(q.policy.Reason))
 	}
 	if q.policy.MaxRunning > 0 && q.running-q.loans.credit(x.g.name.level).jobs >= q.policy.MaxRunning {
 		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1),
@@ -439,13 +439,6 @@ func names(nodes []*node) (out []string) {
 		out = append(out, string(n.worker.ID))
 	}
 	return out
-}
-
-func bracket(s string) string {
-	if s == "" {
-		return ""
-	}
-	return " (" + s + ")"
 }
 
 func labels(m map[string]string) string {

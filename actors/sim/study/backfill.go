@@ -144,8 +144,7 @@ func (p *planned) Sync(j *entropy.Job, now time.Time) {
 	r := j.Spec.Resources
 	p.seq++
 	b = &block{id: j.ID, tenant: j.Spec.Tenant, resources: r,
-		need: space{1, r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}, length: 7 * 24 * time.Hour,
-		arrived: j.CreatedAt, seq: p.seq}
+		need: space{1, r[entropy.ResourceCPU], r[entropy.ResourceMemory], r[entropy.ResourceGPU]}, length: 7 * 24 * time.Hour, arrived: j.CreatedAt, seq: p.seq}
 	if d := j.Spec.RunTimeout.D(); d > 0 {
 		b.length = d
 	}

@@ -45,8 +45,7 @@ func (r *run) contain() (program, error) {
 		return program{}, err
 	}
 	spec := container.Run{Name: container.Name(string(a.AssignmentID)), Image: a.Spec.Image,
-		Command: a.Spec.Command, Workdir: boxWork, IDFile: r.dir.Path() + "/container",
-		Mounts: []container.Mount{{Source: r.dir.Scratch(), Target: boxWork}},
+		Command: a.Spec.Command, Workdir: boxWork, IDFile: r.dir.Path() + "/container", Mounts: []container.Mount{{Source: r.dir.Scratch(), Target: boxWork}},
 		Labels: map[string]string{container.LabelAssignment: string(a.AssignmentID), container.LabelSpool: r.e.spool.ID(), container.LabelSupervisor: r.e.boxes.self}}
 	if r.item.As.UID != 0 {
 		spec.User = r.item.As.String()

@@ -65,8 +65,7 @@ type stint struct {
 // has told it what was before.
 func New(now func() time.Time) *Keeper {
 	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond),
-		whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
-		torn: map[entropy.JobID]*stint{}}
+		whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{}, torn: map[entropy.JobID]*stint{}}
 }
 
 // Follow takes in a committed batch. It does not block.

@@ -54,3 +54,11 @@ func Ellipsis(s string, n int) string {
 	}
 	return Cut(s, n-3) + "..."
 }
+
+// InBrackets returns " (s)", or "" for an empty s.
+func InBrackets(s string) string {
+	if s == "" {
+		return ""
+	}
+	return " (" + s + ")"
+}

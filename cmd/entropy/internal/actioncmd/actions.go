@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const actionsLong = `Request and track actions. An action is a request to run a named command once, on one
@@ -89,7 +90,7 @@ func waiting(x *entropy.Action) string {
 }
 
 func actionState(x *entropy.Action) string {
-	s := string(x.State) + cli.InBrackets(string(x.Reason))
+	s := string(x.State) + human.InBrackets(string(x.Reason))
 	if x.Spec.DryRun {
 		s += ", dry run"
 	}

@@ -20,8 +20,7 @@ descriptions; a command without one is still listed.`
 
 func actionsCommandsCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "commands [NAME]", Short: "List the available commands and their arguments",
-		Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
-		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
+		Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"), Example: "  entropy actions commands\n  entropy actions commands restart_job"}
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		all, err := service.Commands(ctx)
 		if err != nil {

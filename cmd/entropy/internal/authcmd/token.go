@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const tokenLong = `Create, list, rotate and revoke tokens.
@@ -130,7 +131,7 @@ func tokenShowCommand(a *cli.App) *cobra.Command {
 			return entropy.Errorf(entropy.CodeNotFound, "no token has this ID").WithHint("list the tokens with: entropy token ls")
 		}
 		k := &tokens[i]
-		return a.Details(k, "ID", k.ID, "Role", string(k.Role)+cli.InBrackets(string(k.Level)), "Name", k.Name, "Tenant", k.Tenant,
+		return a.Details(k, "ID", k.ID, "Role", string(k.Role)+human.InBrackets(string(k.Level)), "Name", k.Name, "Tenant", k.Tenant,
 			"State", tokenState(k), "Commands", tokenCommands(k), "Uses", tokenUses(k), "Refused", strconv.Itoa(k.Refused),
 			"Created", timeAndUser(k.CreatedAt, k.CreatedBy), "Expires", tokenExpiry(k), "Note", k.Note)
 	})

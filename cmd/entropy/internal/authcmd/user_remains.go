@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -39,7 +40,7 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 		return err
 	}
 	for _, j := range page.Jobs {
-		a.Notef("job %s%s is still %s", j.ID, cli.InBrackets(cli.Printable(j.Spec.Name)), j.State)
+		a.Notef("job %s%s is still %s", j.ID, human.InBrackets(cli.Printable(j.Spec.Name)), j.State)
 	}
 	if page.Next != "" {
 		a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", user)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -115,3 +116,12 @@ func Describe(err error) (message, hint string) {
 	}
 	return PrintableLines(message), PrintableLines(hint)
 }
+
+// Signaled is the cause of a context that a signal ended.
+type Signaled struct{ Signal syscall.Signal }
+
+// Error implements error.
+func (s Signaled) Error() string { return "stopped by " + s.Signal.String() }
+
+// ExitCode follows the shell's convention: 128 plus the signal's number.
+func (s Signaled) ExitCode() int { return 128 + int(s.Signal) }

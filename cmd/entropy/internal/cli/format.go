@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy"
 )
 
 // Bar draws a share of a whole over n columns, to an eighth of one.
@@ -37,14 +39,6 @@ func Pairs(m map[string]string) string {
 
 // Float formats a number with as few digits as represent it exactly.
 func Float(w float64) string { return strconv.FormatFloat(w, 'g', -1, 64) }
-
-// InBrackets returns " (s)", or "" if s is empty.
-func InBrackets(s string) string {
-	if s == "" {
-		return ""
-	}
-	return " (" + s + ")"
-}
 
 // Decimal formats x with the given number of digits after the point.
 func Decimal(x float64, digits int) string { return strconv.FormatFloat(x, 'f', digits, 64) }
@@ -102,4 +96,17 @@ func Dash(s string) string {
 		return "-"
 	}
 	return s
+}
+
+// FailoverText says in one line whether a failover would work now.
+func FailoverText(f *entropy.FailoverStatus) string {
+	switch {
+	case !f.Ready:
+		return "not ready: " + Printable(f.Problem)
+	case !f.Synchronous:
+		return "ready for entropy promote; asynchronous standby on " + Printable(f.Standby)
+	case f.Witness == "":
+		return "ready for entropy promote; synchronous standby at " + Printable(f.Standby) + ", no witness"
+	}
+	return "ready, automatic; synchronous standby at " + Printable(f.Standby) + ", witness " + Printable(f.Witness)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const policyLong = `Show and change how the scheduler chooses jobs: gates that reserve slots for high-priority
@@ -85,7 +86,7 @@ func limit(n int) string {
 func queueWords(q entropy.QueuePolicy) string {
 	var words []string
 	if q.Paused {
-		words = append(words, "paused"+cli.InBrackets(q.Reason))
+		words = append(words, "paused"+human.InBrackets(q.Reason))
 	}
 	if q.MaxRunning > 0 {
 		words = append(words, "runs at most "+strconv.Itoa(q.MaxRunning))

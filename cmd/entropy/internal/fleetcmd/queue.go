@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const queueLong = `Pause queues and limit how many of their jobs run at once.
@@ -97,7 +98,7 @@ func queueTable(queues []namedQueue) *cli.Table {
 	for _, q := range queues {
 		state := "open"
 		if q.Paused {
-			state = "paused" + cli.InBrackets(q.Reason)
+			state = "paused" + human.InBrackets(q.Reason)
 		}
 		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "policy default"))
 	}

@@ -56,8 +56,7 @@ func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all 
 	}
 	defer root.Close()
 	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience),
-		bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout),
-		made: make(map[string]bool), written: make(chan *arrival, 2*flush.Batch)}
+		bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout), made: make(map[string]bool), written: make(chan *arrival, 2*flush.Batch)}
 	defer f.bar.Clear()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

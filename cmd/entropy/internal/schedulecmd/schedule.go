@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const scheduleLong = `Run a job on a cron schedule.
@@ -140,7 +141,7 @@ func inZone(info *entropy.ScheduleInfo, at time.Time) string {
 
 func scheduleState(s *entropy.Schedule) string {
 	if s.Paused {
-		return "paused" + cli.InBrackets(s.Reason)
+		return "paused" + human.InBrackets(s.Reason)
 	}
 	return "active"
 }
@@ -250,7 +251,7 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	}
 	jobcmd.ContentFacts(&s.Job, func(label, value string) { t.Row(label, value) })
 	if n := len(s.Job.Inputs); n > 0 {
-		t.Row("Inputs", s.Job.Inputs[0].Path+cli.InBrackets(strconv.Itoa(n)+" in all"))
+		t.Row("Inputs", s.Job.Inputs[0].Path+human.InBrackets(strconv.Itoa(n)+" in all"))
 	}
 	if len(s.Job.Resources) > 0 {
 		t.Row("Resources", s.Job.Resources.String())

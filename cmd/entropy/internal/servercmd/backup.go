@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/spf13/pflag"
+
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -147,4 +149,9 @@ func backupListCommand(a *cli.App) *cobra.Command {
 			return t
 		})
 	})
+}
+
+// backupKeyVar registers the flag that names the key of an encrypted backup location.
+func backupKeyVar(s *pflag.FlagSet, file *string) {
+	s.StringVar(file, "backup-key-file", "", "`FILE` with the key that encrypts the backups; create one with entropy backup keygen")
 }
