@@ -140,21 +140,31 @@ func (c *cloning) accept(ctx context.Context) error {
 
 // prunedDependencies returns the dependencies that were met and have been pruned since, of a job
 // or of the members of an array. A job that has started proves that they were met. Without that
-// proof a missing dependency stays an error, because it may have failed.
+// proof a missing dependency stays an error, because it may have failed. A dependency is also
+// missing if its ID now names a newer job.
 func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) ([]entropy.JobID, error) {
 	i := slices.IndexFunc(jobs, func(j *entropy.Job) bool { return j != nil && len(j.Attempts) > 0 })
-	if i < 0 || len(jobs[i].Spec.After) == 0 {
+	j := cmp.Or(jobs[max(i, 0):]...)
+	if j == nil || len(j.Spec.After) == 0 {
 		return nil, nil
 	}
-	var ids []entropy.JobID
-	for _, d := range jobs[i].Spec.After {
-		ids = append(ids, d.Job)
+	var ids, pruned []entropy.JobID
+	for _, d := range j.Spec.After {
+		switch reused, err := s.submittedAfter(ctx, d.Job, j.FinishedAt); {
+		case err != nil:
+			return nil, err
+		case reused && i < 0:
+			return nil, entropy.Errorf(entropy.CodeNotFound, "the dependency %s of job %s was pruned", d.Job, j.ID).WithHint("submit the job again")
+		case reused:
+			pruned = append(pruned, d.Job)
+		case i >= 0:
+			ids = append(ids, d.Job)
+		}
 	}
 	at, err := s.jobs.Standings(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
-	var pruned []entropy.JobID
 	for _, id := range ids {
 		if at[id].State == entropy.Succeeded {
 			err = s.jobs.CheckWhole(ctx, id)
@@ -166,12 +176,26 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 			return nil, err
 		}
 	}
-	for _, d := range jobs[i].Spec.After {
+	for _, d := range j.Spec.After {
 		if d.Into != "" && slices.Contains(pruned, d.Job) {
 			return nil, results.Gone(d.Job)
 		}
 	}
 	return pruned, nil
+}
+
+// submittedAfter reports whether a job exists and was submitted after t, which may be nil.
+func (s *System) submittedAfter(ctx context.Context, id entropy.JobID, t *time.Time) (bool, error) {
+	j, err := s.jobs.Find(ctx, id)
+	switch {
+	case t == nil || entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return false, nil
+	case err != nil || !j.CreatedAt.After(*t):
+		return false, err
+	case j.Spec.Array != nil: // a member may be created long after its array
+		return s.submittedAfter(ctx, j.Spec.Array.Of, t)
+	}
+	return true, nil
 }
 
 // omitDependencies returns a copy of after without the dependencies on some jobs.

@@ -108,6 +108,39 @@ func TestDependencyOnPartlyPrunedArray(t *testing.T) {
 	})
 }
 
+// proves P-4 (retention): a retry does not depend on a newer job that has the ID of a pruned dependency.
+func TestRetryAfterDependencyIDIsReused(t *testing.T) {
+	inLab(t, func(l *lab) {
+		ctx, spec := l.t.Context(), entropy.JobSpec{Command: []string{"true"}}
+		dependent := spec
+		dependent.After = []entropy.Dependency{{Job: "prep"}}
+		subs := []entropy.Submission{{ID: "prep", Spec: spec}, {ID: "ran", Spec: dependent}, {ID: "held", Spec: dependent, Hold: true}}
+		if _, err := l.sys.Submit(ctx, subs); err != nil {
+			t.Fatal(err)
+		}
+		w := l.worker("w1")
+		for range 2 {
+			synctest.Wait()
+			h := w.run()
+			w.held = nil
+			w.complete(h, entropy.OutcomeSucceeded)
+		}
+		if _, err := l.sys.Cancel(ctx, "held", entropy.Operation{}); err != nil {
+			t.Fatal(err)
+		}
+		l.journal.Store.Forget("job:prep")
+		<-time.After(time.Minute) // its actor leaves memory
+		if _, err := l.sys.Submit(ctx, []entropy.Submission{{ID: "prep", Spec: spec, Hold: true}}); err != nil {
+			t.Fatal(err)
+		}
+		if j, err := l.sys.Retry(ctx, "ran", entropy.Operation{}); err != nil || len(j.Spec.After) > 0 {
+			t.Errorf("the retry is %+v, %v", j, err)
+		}
+		_, err := l.sys.Retry(ctx, "held", entropy.Operation{})
+		l.wantCode(err, entropy.CodeNotFound)
+	})
+}
+
 // Members leaves out as many succeeded members as prunedMembers says.
 func (m *memory) Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error) {
 	t, err := m.Queries.Members(ctx, array)
