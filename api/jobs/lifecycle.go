@@ -51,7 +51,8 @@ const (
 	JobLateFailure      = "job.late_failure"  // a lost attempt turned out to have failed
 	JobEvidence         = "job.evidence"      // a completion that was judged and not applied
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
-	// losses no longer count: one was part of an outage, or the job has made progress since; or a failure was its worker's fault
+	// JobRefunded means that losses no longer count: one was part of an outage, or the job has made progress since; or a failure was
+	// its worker's fault.
 	JobRefunded = "job.refunded"
 
 	JobMessageReceived = "job.message_received" // a message was stored in its mailbox

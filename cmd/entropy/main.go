@@ -10,6 +10,8 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
 
 // version is set at link time: -ldflags "-X main.version=v1.2.3".
@@ -83,4 +86,12 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 		release()
 		return own
 	}
+}
+
+// asSlurm puts the program's name before the arguments if it is that of a Slurm command.
+func asSlurm(program string, args []string) []string {
+	if name := filepath.Base(program); slices.Contains(slurmcmd.Names, name) {
+		return append([]string{name}, args...)
+	}
+	return args
 }

@@ -2,6 +2,12 @@
 // be built without cgo, as part of a program that has a worker and opens neither.
 package sqlite3
 
+import (
+	"context"
+	"database/sql"
+	"errors"
+)
+
 // The failures that are told apart, as sqlite3.h numbers them.
 const (
 	ErrPerm                 = 3
@@ -16,3 +22,13 @@ const (
 	ErrIoErrWrite           = ErrIoErr | 3<<8
 	ErrConstraintPrimaryKey = ErrConstraint | 6<<8
 )
+
+// CheckIntegrity has SQLite read a whole file and compare its tables with their indexes. It
+// returns the first damage.
+func CheckIntegrity(ctx context.Context, db *sql.DB) error {
+	var found string
+	if err := db.QueryRowContext(ctx, "PRAGMA integrity_check(1)").Scan(&found); err != nil || found == "ok" {
+		return err
+	}
+	return errors.New(found)
+}

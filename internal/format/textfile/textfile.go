@@ -225,3 +225,12 @@ func (t *Reader) broken(err error) error {
 }
 
 func quoteByte(b byte) string { return fmt.Sprintf("the byte 0x%02X is not UTF-8", b) }
+
+// ScanError returns the error of a scanner of lines. If a line was longer than the scanner's
+// limit in bytes, the error says so.
+func ScanError(lines *bufio.Scanner, limit int) error {
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("a line is longer than %d bytes", limit)
+	}
+	return lines.Err()
+}
