@@ -83,10 +83,12 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		return []resultSource{{source, d.Into, source.Artifacts}}, nil
 	}
 	if original := source.OriginalArray(); original != source.ID {
+		retried := source.CreatedAt
 		if source, err = s.jobs.Find(ctx, original); err != nil {
 			return nil, err
 		}
-		if source.Array == nil || source.TenantName() != tenant { // anybody can set the label
+		// Anybody can set the label, and a newer array may have the ID of the pruned original.
+		if source.Array == nil || source.TenantName() != tenant || source.CreatedAt.After(retried) {
 			return nil, Gone(d.Job)
 		}
 	}
