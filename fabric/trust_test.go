@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -169,7 +170,14 @@ func TestJoinToken(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range rivals {
 		keys[i] = workerKey(t, "w1")
-		all.Go(func() { answers[i], errs[i] = join("w1", keys[i]) })
+		all.Go(func() {
+			// On a slow machine the server's timeout cuts some of so many TLS handshakes. A worker then asks again.
+			for deadline := time.Now().Add(await.Within(time.Minute)); ; {
+				if answers[i], errs[i] = join("w1", keys[i]); !retry.Unanswered(errs[i]) || time.Now().After(deadline) {
+					return
+				}
+			}
+		})
 	}
 	all.Wait()
 	winner := -1
