@@ -392,8 +392,8 @@ func canceledContext(t *testing.T, serve serveFunc) {
 	lab := serve(t, work.Handle(echo))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := work.Start(ctx, lab, "x"); !strings.Contains(fmt.Sprint(err), "context canceled") {
-		t.Errorf("got %v, want a cancellation", err)
+	if _, err := work.Start(ctx, lab, "x"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 	equal(t, "the number of jobs", len(must(lab.Jobs(t.Context(), entropy.JobFilter{})).Jobs), 0)
 

@@ -4,10 +4,14 @@ package entropytest_test
 
 import (
 	"context"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/job"
 )
@@ -16,13 +20,15 @@ import (
 func TestBehaviorInProduction(t *testing.T) { testBehavior(t, serveInProduction) }
 
 func serveInProduction(t testing.TB, handlers ...job.Handler) job.Lab {
+	dir := t.TempDir()
 	control := must(fabric.OpenControl(t.Context(), fabric.ControlConfig{
-		DataDir: t.TempDir(), Listen: "127.0.0.1:0", Bus: fabric.BusConfig{Off: true}, Heartbeat: 500 * time.Millisecond,
+		DataDir: dir, Listen: "127.0.0.1:0", Bus: fabric.BusConfig{Off: true}, Heartbeat: 500 * time.Millisecond,
 	}))
 	worker := fabric.WorkerConfig{Name: "handlers", DataDir: t.TempDir(), Control: control, Slots: slots}
 	background(t, control.Run)
 	background(t, func(ctx context.Context) error { return fabric.Serve(ctx, worker, handlers...) })
-	return control.Service()
+	token := must(os.ReadFile(filepath.Join(dir, fabric.AdminTokenFile)))
+	return must(entropy.NewClient(entropy.ClientConfig{Server: control.URL(), Token: strings.TrimSpace(string(token))}))
 }
 
 // background runs f until the test's cleanup reaches it.
