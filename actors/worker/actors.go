@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
@@ -32,11 +33,23 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 	case n.conf.Server == nil || values[entropy.EnvToken] == nil:
 		return entropy.Errorf(entropy.CodeInvalid, "this worker cannot give the actor a token and the address of the control plane")
 	}
-	values[entropy.EnvServer], values[entropy.EnvParentID] = []byte(n.conf.Server()), []byte{}
+	servers := withPair(n.conf.Server(), strings.Fields(string(values[entropy.EnvServer])))
+	values[entropy.EnvServer], values[entropy.EnvParentID] = []byte(servers), []byte{}
 	if depth := len(a.Ancestors); depth > 0 {
 		values[entropy.EnvParentID] = []byte(a.Ancestors[depth-1])
 	}
 	return nil
+}
+
+// withPair adds the addresses of a pair of control planes to a single URL, so that an actor survives a failover.
+func withPair(servers string, addresses []string) string {
+	scheme, host, _ := strings.Cut(servers, "://")
+	for _, address := range addresses {
+		if address != host && !strings.Contains(host, ",") {
+			servers += "," + scheme + "://" + address
+		}
+	}
+	return servers
 }
 
 // answerSignal carries out a signal order, and writes the outcome to its tunnel.

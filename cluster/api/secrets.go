@@ -63,14 +63,20 @@ func (s *Server) removeSecret(w *response, r *http.Request) error {
 	return w.result(secrets.Remove(r.Context(), r.PathValue("name"), tenant))
 }
 
-// jobSecrets gives a worker the secrets of a job that it is about to start.
+// jobSecrets gives a worker the secrets of a job that it is about to start. An actor also gets
+// the addresses of a pair, which the worker turns into URLs.
 func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	var body entropy.Held
 	secrets, err := s.secrets()
 	if err := cmp.Or(readWorker(w, r, smallBody, &body), err); err != nil {
 		return err
 	}
-	return w.result(secrets.JobSecrets(r.Context(), body))
+	reply, err := secrets.JobSecrets(r.Context(), body)
+	// Pair is exported, so it cannot gain the method.
+	if pair, ok := s.conf.Pair.(interface{ Addresses() []string }); ok && reply.Values[entropy.EnvToken] != nil {
+		reply.Values[entropy.EnvServer] = []byte(strings.Join(pair.Addresses(), " "))
+	}
+	return w.result(reply, err)
 }
 
 // ownSecrets does the same for the jobs of one call.

@@ -56,9 +56,17 @@ func (p *Plane) WitnessOrder(worker string) *entropy.WitnessOrder {
 	if r.Address == "" || r.Role == failover.Left || worker != wanted && worker != r.WitnessName {
 		return nil
 	}
-	planes := slices.DeleteFunc([]string{r.Address, r.Self}, func(a string) bool { return a == "" })
-	slices.Sort(planes)
-	return &entropy.WitnessOrder{Planes: planes, PlaneKey: link.PlaneKey(r.secret()).Public().(ed25519.PublicKey), Key: link.WitnessKey(r.secret(), worker).Seed()}
+	key := link.PlaneKey(r.secret()).Public().(ed25519.PublicKey)
+	return &entropy.WitnessOrder{Planes: p.Addresses(), PlaneKey: key, Key: link.WitnessKey(r.secret(), worker).Seed()}
+}
+
+// Addresses returns the known addresses of both control planes, as HOST:PORT.
+func (p *Plane) Addresses() []string {
+	r := p.snapshot()
+	if r.Role == failover.Left {
+		return nil
+	}
+	return slices.DeleteFunc([]string{min(r.Address, r.Self), max(r.Address, r.Self)}, func(a string) bool { return a == "" })
 }
 
 // askWitness polls a witness, and claims when the partner has been silent for too long.

@@ -28,7 +28,7 @@ func TestPair(t *testing.T) {
 	all.Wait()
 }
 
-// Nothing acknowledged is lost, and a running job, a worker, a client and an executor go on unaided.
+// Nothing acknowledged is lost, and a running job, an actor, a worker, a client and an executor go on unaided.
 func primaryKilled(t *testing.T) {
 	p := newPairLab(t, true, "")
 	p.Sh("mkdir a/store/old; cd a/store/old; seq %d | xargs touch", testenv.Count(3000, 30_000))
@@ -41,6 +41,8 @@ func primaryKilled(t *testing.T) {
 	p.executor()
 	p.greets()
 	primary, standby := p.paired()
+	p.until(`entropy submit --id actor --actor --no-retry -- sh -c 'touch $0/listens; entropy recv --timeout 1h' $PWD`)
+	p.until("test -e listens")
 	p.note("last")
 	p.until(`entropy submit --id short --wait --array 1-20 --artifact r -- sh -c 'echo out {}; echo file {} >r' &&
 		entropy submit --id talks --wait --array 1-20 -- echo out {}`) // these results travel with their completions
@@ -50,6 +52,7 @@ func primaryKilled(t *testing.T) {
 	t.Logf("the next job had run %.1f s after the kill", time.Since(began).Seconds())
 	p.has("last")
 	p.greets()
+	p.until(`entropy send actor '"hello"'; entropy wait --timeout 10s actor && entropy logs actor | grep hello`)
 	p.until(`test "$(entropy logs short | grep -c 'out [0-9]')$(entropy logs talks | grep -c 'out [0-9]')" = 2020 &&
 		entropy artifacts get short.20 -O got20 && grep 'file 20' got20/r`)
 	p.until(`entropy artifacts get done -O got && cmp got/copy large && entropy logs done | grep printed && entropy ledger events --entity order:7 | grep paid &&
