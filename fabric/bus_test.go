@@ -131,6 +131,7 @@ func TestJournalReachesTheBus(t *testing.T) {
 // proves H-4: the bus's directory is wiped in mid-run, under the server: every event
 // that was journaled is published again.
 func TestWipedBusIsRebuilt(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	dir := t.TempDir()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: dir})

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func ask(t *testing.T, c *fabric.Control, id, attrs string) error {
@@ -27,6 +28,7 @@ func ask(t *testing.T, c *fabric.Control, id, attrs string) error {
 // proves: one action for many entities is asked for of each, goes on over a restart
 // of the control plane, and has all replies; what its parts write is there to be read.
 func TestOneActionForMany(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	gate := t.TempDir()
 	conf := fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{Local: &local.Config{Commands: map[string]local.Command{

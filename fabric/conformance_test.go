@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // openControl runs a control plane in this process for the test's duration. It has
@@ -47,6 +48,7 @@ func TestConformanceInProcess(t *testing.T) {
 
 // The client over HTTP keeps them too, each worker with its own key. proves I-3, S-2
 func TestConformanceOverHTTP(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)

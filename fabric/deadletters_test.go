@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func openLetters(t *testing.T, c *fabric.Control) []*entropy.DeadLetter {
@@ -167,6 +168,7 @@ func TestStatusOfTheBus(t *testing.T) {
 // proves A-4 (bad input): rubbish without end, more than is kept, stops nothing that is
 // good. What does not fit any more is on actions.dlq, with its bytes.
 func TestRubbishWithoutEnd(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	if err := fabric.FillDeadLetters(c); err != nil {

@@ -80,6 +80,7 @@ func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 // one node is killed while facts and requests go through: all are there, in order, and
 // the publisher's repeats are not doubled.
 func TestExternalCluster(t *testing.T) {
+	testenv.Integration(t) // it is slow
 	t.Parallel()
 	servers, urls := startCluster(t, 3)
 	b := start(t, Config{URL: urls, User: "control", Password: "secret", MaxStore: 256 << 20})
