@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,20 +44,32 @@ func TestGoGet(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	dir, root := t.TempDir(), said("git", "rev-parse", "--show-toplevel")
-	env := append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw -mod=mod", "GOSUMDB=off", "GOPRIVATE=github.com/entropy-fabric", "CGO_ENABLED=0",
-		"GIT_CONFIG_COUNT=2", "GIT_CONFIG_KEY_0=url.file://"+root+".insteadOf", "GIT_CONFIG_VALUE_0=https://github.com/entropy-fabric/entropy",
-		"GIT_CONFIG_KEY_1=safe.directory", "GIT_CONFIG_VALUE_1=*",
-		// Other modules come from where this one has them, and nothing of it stays.
-		"GOMODCACHE="+filepath.Join(dir, "mod"), "GOPROXY=file://"+said("go", "env", "GOMODCACHE")+"/cache/download,"+said("go", "env", "GOPROXY"))
+	run := func(env []string, args ...string) string {
+		cmd := exec.Command("go", args...)
+		cmd.Dir, cmd.Env = dir, slices.Concat(os.Environ(), []string{"GOWORK=off", "GOFLAGS=-modcacherw -mod=mod", "GOSUMDB=off"}, env)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
 	if err := os.WriteFile(filepath.Join(dir, "shop_test.go"), []byte(theirTest), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// With -trimpath the build cache serves modules that lie in another directory each time.
-	for _, args := range [][]string{{"mod", "init", "example.com/shop"}, {"get", "github.com/entropy-fabric/entropy@" + said("git", "rev-parse", "HEAD")}, {"test", "-v", "-vet=off", "-trimpath", "."}} {
-		cmd := exec.Command("go", args...)
-		cmd.Dir, cmd.Env = dir, env
-		if out, err := cmd.CombinedOutput(); err != nil || args[0] == "test" && !strings.Contains(string(out), "--- PASS: TestBill") {
-			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
+	const module = "github.com/entropy-fabric/entropy"
+	download := []string{"GOPRIVATE=github.com/entropy-fabric", "GIT_CONFIG_COUNT=2",
+		"GIT_CONFIG_KEY_0=url.file://" + root + ".insteadOf", "GIT_CONFIG_VALUE_0=https://" + module,
+		"GIT_CONFIG_KEY_1=safe.directory", "GIT_CONFIG_VALUE_1=*",
+		// Other modules come from the user's module cache, and this one stays out of it.
+		"GOMODCACHE=" + t.TempDir(), "GOPROXY=file://" + said("go", "env", "GOMODCACHE") + "/cache/download," + said("go", "env", "GOPROXY")}
+	run(download, "mod", "init", "example.com/shop")
+	run(download, "get", module+"@"+said("git", "rev-parse", "HEAD"))
+	// Build the downloaded copy with the user's module cache, whose packages are already compiled.
+	run(nil, "mod", "edit", "-replace", module+"="+run(download, "list", "-m", "-f", "{{.Dir}}", module))
+	if out := run(nil, "test", "-v", "-vet=off", "."); !strings.Contains(out, "--- PASS: TestBill") {
+		t.Fatalf("the test did not run:\n%s", out)
+	}
+	if cgo := run(nil, "list", "-test", "-deps", "-f", "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}", "."); cgo != "" {
+		t.Errorf("these packages need a C compiler:\n%s", cgo)
 	}
 }
