@@ -2,11 +2,8 @@ package worker
 
 import (
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -89,11 +86,7 @@ func (n *Node) noteLosses(stops []entropy.StopDirective) {
 // openPace reads the host's history. Losing it costs only accuracy, so the worker starts anyway.
 func (n *Node) openPace() {
 	var old pacerState
-	b, err := os.ReadFile(filepath.Join(n.conf.DataDir, paceFile))
-	if err == nil {
-		err = json.Unmarshal(b, &old)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := atomicfile.ReadJSON(filepath.Join(n.conf.DataDir, paceFile), &old); err != nil {
 		old = pacerState{}
 		n.log.Warn("cannot read this host's failure history; starting a new one", slog.Any("error", err))
 	}

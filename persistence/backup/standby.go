@@ -40,13 +40,10 @@ func (s *State) Check(dir string) error {
 
 // ReadState returns what the standby in a directory has; nil when there is none.
 func ReadState(dir string) (*State, error) {
-	b, err := os.ReadFile(filepath.Join(dir, StandbyFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
-	}
 	s := new(State)
-	if err == nil {
-		err = json.Unmarshal(b, s)
+	found, err := atomicfile.ReadJSON(filepath.Join(dir, StandbyFile), s)
+	if !found {
+		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
 	}
 	return s, err
 }

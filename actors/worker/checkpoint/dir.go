@@ -87,7 +87,7 @@ func (d Dir) MakeFor(p *entropy.CheckpointPolicy, members int) error {
 	if p != nil && p.Shards {
 		s.Shards = members
 	}
-	return writeJSON(d.settings(), s)
+	return atomicfile.WriteJSON(d.settings(), s, 0o600)
 }
 
 // owner returns the user whom the job's directory belongs to, or -1 if that is the worker's.
@@ -128,15 +128,6 @@ func (d Dir) loadBase() (b base) {
 		return base{}
 	}
 	return b
-}
-
-// writeJSON replaces a file of the worker's own as a whole.
-func writeJSON(path string, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(path, b, 0o600)
 }
 
 func readJSON(path string, v any) error {

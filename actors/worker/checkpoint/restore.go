@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -38,7 +39,7 @@ func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService,
 		c := &from[i]
 		m, err := restore(ctx, conf, remote, c)
 		if err == nil {
-			if err := writeJSON(d.base(), base{Manifest: m}); err != nil {
+			if err := atomicfile.WriteJSON(d.base(), base{Manifest: m}, 0o600); err != nil {
 				return "", localFault(err)
 			}
 			if err := os.Rename(d.half(), d.restored()); err != nil {

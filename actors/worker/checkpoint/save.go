@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -297,7 +298,7 @@ func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
 // buildOn makes a committed manifest the base of the next checkpoint.
 func (s *Saver) buildOn(seq uint64, m *entropy.CheckpointManifest) {
 	s.base = &base{Seq: seq, Manifest: m}
-	if err := writeJSON(s.conf.Dir.base(), s.base); err != nil {
+	if err := atomicfile.WriteJSON(s.conf.Dir.base(), s.base, 0o600); err != nil {
 		s.conf.Logger.Warn("cannot store the base for the next checkpoint; a restarted worker will upload everything again", slog.Any("error", err))
 	}
 }

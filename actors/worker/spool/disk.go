@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -43,14 +44,7 @@ func (files) create(name string) (file, error) {
 	return diskFile{f}, err
 }
 
-func (files) syncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}
+func (files) syncDir(name string) error { return atomicfile.SyncDir(name) }
 
 type diskFile struct{ *os.File }
 

@@ -2,12 +2,10 @@ package supervisor
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -46,15 +44,8 @@ func openBoxes(state, spool string, c *children, log *slog.Logger) (*boxes, erro
 func runtimesFile(state string) string { return filepath.Join(state, "containers.json") }
 
 func readRuntimes(state string) ([]container.Runtime, error) {
-	b, err := os.ReadFile(runtimesFile(state))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
 	var list []container.Runtime
-	if err == nil {
-		err = json.Unmarshal(b, &list)
-	}
-	if err != nil {
+	if _, err := atomicfile.ReadJSON(runtimesFile(state), &list); err != nil {
 		return nil, fmt.Errorf("read which container runtimes were used: %w", err)
 	}
 	return list, nil
@@ -67,21 +58,12 @@ func (b *boxes) use(r *container.Runtime) error {
 	defer b.mu.Unlock()
 	if !slices.ContainsFunc(b.runtimes, func(o container.Runtime) bool { return r.Equal(&o) }) {
 		list := append(slices.Clone(b.runtimes), *r)
-		if err := writeRuntimes(b.state, list); err != nil {
+		if err := atomicfile.WriteJSON(runtimesFile(b.state), list, 0o600); err != nil {
 			return fmt.Errorf("note the container runtime: %w", err)
 		}
 		b.runtimes = list
 	}
 	return b.keeper.ensure(b)
-}
-
-// writeRuntimes replaces the file as a whole, durably.
-func writeRuntimes(state string, list []container.Runtime) error {
-	body, err := json.Marshal(list)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(runtimesFile(state), body, 0o600)
 }
 
 func (b *boxes) client(r *container.Runtime) *container.Client {

@@ -2,8 +2,6 @@ package supervisor
 
 import (
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // suspects finds the job that kills supervisors. When one was killed while several
@@ -57,11 +56,7 @@ const (
 
 func openSuspects(state, boot string, log *slog.Logger) *suspects {
 	s := &suspects{path: filepath.Join(state, "suspects.json"), log: log}
-	b, err := os.ReadFile(s.path)
-	if err == nil {
-		err = json.Unmarshal(b, &s.state)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := atomicfile.ReadJSON(s.path, &s.state); err != nil {
 		log.Warn("cannot read which jobs may have killed the supervisor", slog.Any("error", err))
 	}
 	if s.state.Jobs == nil || s.state.Boot != boot {

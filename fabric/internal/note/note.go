@@ -12,18 +12,16 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Read returns a note, or nil if there is none.
 func Read[T any](dir, name string) (*T, error) {
-	b, err := os.ReadFile(filepath.Join(dir, name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
-	}
 	n := new(T)
-	if err == nil {
-		err = json.Unmarshal(b, n)
+	found, err := atomicfile.ReadJSON(filepath.Join(dir, name), n)
+	if !found {
+		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
 	}
 	return n, err
 }

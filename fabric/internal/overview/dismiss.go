@@ -2,12 +2,8 @@ package overview
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -25,14 +21,7 @@ func (d dismissals) hide(key string, at time.Time) bool {
 
 func (o *Overview) dismissed() (dismissals, error) {
 	d := dismissals{}
-	b, err := os.ReadFile(o.conf.File)
-	if errors.Is(err, fs.ErrNotExist) {
-		return d, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &d)
-	}
-	if err != nil || d == nil {
+	if _, err := atomicfile.ReadJSON(o.conf.File, &d); err != nil || d == nil {
 		return dismissals{}, err
 	}
 	return d, nil
@@ -62,11 +51,7 @@ func (o *Overview) Dismiss(ctx context.Context, want entropy.Dismissal) error {
 	d, _ := o.dismissed() // a damaged file is replaced
 	maps.DeleteFunc(d, func(key string, at time.Time) bool { return isFailure(key) && o.conf.Now().Sub(at) > window })
 	d[want.Key] = want.At
-	b, err := json.Marshal(d)
-	if err == nil {
-		err = atomicfile.Write(o.conf.File, b, 0o600)
-	}
-	if err != nil {
+	if err := atomicfile.WriteJSON(o.conf.File, d, 0o600); err != nil {
 		return fmt.Errorf("store the dismissal: %w", err)
 	}
 	return nil

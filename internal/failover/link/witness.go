@@ -56,13 +56,7 @@ func OpenWitness(path, name string, log *slog.Logger) (*Witness, error) {
 	return w, nil
 }
 
-func (w *Witness) save() error {
-	b, err := json.Marshal(w.record)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(w.path, b, 0o600)
-}
+func (w *Witness) save() error { return atomicfile.WriteJSON(w.path, w.record, 0o600) }
 
 // Order takes the order in a heartbeat's reply; nil if the worker is not the witness.
 func (w *Witness) Order(o *entropy.WitnessOrder) {

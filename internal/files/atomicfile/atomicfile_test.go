@@ -92,3 +92,23 @@ func TestMissingDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestJSON(t *testing.T) {
+	path, got := filepath.Join(t.TempDir(), "state"), 1
+	if found, err := atomicfile.ReadJSON(path, &got); found || err != nil || got != 1 {
+		t.Errorf("ReadJSON of a missing file = %t, %v, and read %d", found, err, got)
+	}
+	if err := atomicfile.WriteJSON(path, 2, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := atomicfile.WriteJSON(path, func() {}, 0o600); err == nil {
+		t.Error("WriteJSON encoded a function")
+	}
+	wantOnly(t, path, "2")
+	if found, err := atomicfile.ReadJSON(path, &got); !found || err != nil || got != 2 {
+		t.Errorf("ReadJSON = %t, %v, and read %d; want 2", found, err, got)
+	}
+	if found, err := atomicfile.ReadJSON(path, new(string)); !found || err == nil {
+		t.Errorf("ReadJSON into the wrong type = %t, %v", found, err)
+	}
+}

@@ -2,7 +2,6 @@ package evacuation
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -48,26 +47,13 @@ type Dir string
 
 func (d Dir) file(name string) string { return filepath.Join(string(d), "evacuate-"+name+".json") }
 
-func (d Dir) write(name string, v any) error {
-	data, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(d.file(name), data, 0o644)
-}
+func (d Dir) write(name string, v any) error { return atomicfile.WriteJSON(d.file(name), v, 0o644) }
 
 func (d Dir) read(name string, v any) (found bool, err error) {
-	data, err := os.ReadFile(d.file(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	if err := json.Unmarshal(data, v); err != nil {
+	if found, err = atomicfile.ReadJSON(d.file(name), v); err != nil {
 		return false, fmt.Errorf("read %s: %w", d.file(name), err)
 	}
-	return true, nil
+	return found, nil
 }
 
 // Ask makes a request, in place of the trigger's previous one.
