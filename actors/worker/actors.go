@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net/netip"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -42,11 +43,14 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 }
 
 // withPair adds the addresses of a pair of control planes to a single URL, so that an actor survives a failover.
+// It requires TLS, which proves that an address belongs to this cluster.
 func withPair(servers string, addresses []string) string {
-	scheme, host, _ := strings.Cut(servers, "://")
+	host, secure := strings.CutPrefix(servers, "https://")
 	for _, address := range addresses {
-		if address != host && !strings.Contains(host, ",") {
-			servers += "," + scheme + "://" + address
+		at, _ := netip.ParseAddrPort(address) // it may have a host name
+		needsZone := at.Addr().Is6() && at.Addr().IsLinkLocalUnicast()
+		if secure && address != host && !needsZone && !strings.Contains(host, ",") {
+			servers += ",https://" + address
 		}
 	}
 	return servers
