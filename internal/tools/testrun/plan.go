@@ -14,13 +14,12 @@ import (
 const module = "github.com/entropy-fabric/entropy"
 
 // sequential are the packages whose tests are one goroutine, or simulate many in virtual
-// time. They run without the race detector, which would make them ten times slower.
+// time. They run without the race detector, which would make them ten times slower. So does
+// every package that starts no goroutine.
 var sequential = []string{
 	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/harness/...", "./actors/analyzer/...",
 	"./actors/action", "./actors/worker/checkpoint", "./actors/scheduler/planner/...",
 	"./cmd/entropysim/...", "./deploy/...", "./internal/tools/compat/...", "./internal/testing/repocheck/...",
-	"./cmd/entropy/jobfile", "./internal/format/calendar", "./cmd/entropy/internal/records", "./internal/format/redact", "./internal/format/yamlfile",
-	"./internal/analysis/peers", "./internal/analysis/recall", "./internal/files/recipe",
 }
 
 // mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.
@@ -58,13 +57,18 @@ func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, p := range all {
+		if !slices.Contains(plain, p) && !contains(p, "*.go", startsGoroutine) {
+			plain = append(plain, p)
+		}
+	}
 	rest := slices.DeleteFunc(all, func(p string) bool {
 		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
 	})
 	at, plainAt := 4, 2
 	if race { // the detector makes the waiting tests busy, and more of them would starve each other
 		at, plainAt = 3, 1
-		plain = slices.DeleteFunc(plain, func(p string) bool { return !dependsOnTier(strings.TrimPrefix(p, module+"/")) })
+		plain = slices.DeleteFunc(plain, func(p string) bool { return !contains(p, "*_test.go", tierCall) })
 	}
 	rest = slices.Concat(waiting, rest)
 	if race && !raceAll {
@@ -72,8 +76,9 @@ func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		rest = slices.DeleteFunc(rest, func(p string) bool { return slices.Contains(driving, p) })
-		plain, at, plainAt = slices.Concat(driving, plain), 2, 2
+		isDriving := func(p string) bool { return slices.Contains(driving, p) }
+		rest = slices.DeleteFunc(rest, isDriving)
+		plain, at, plainAt = slices.Concat(driving, slices.DeleteFunc(plain, isDriving)), 2, 2
 	}
 	return []batch{
 		{packages: rest, race: race, at: at},
@@ -83,14 +88,16 @@ func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 
 // tierCall matches the calls that make a test differ between the tiers, and the imports of
 // the helper packages that make such calls.
-var tierCall = regexp.MustCompile(`testenv\.(Integration|Program|Root|Tier)\(|/(program|leftovers|containertest|chdbtest)"`)
+var tierCall = regexp.MustCompile(`testenv\.(Integration|Program|Root|Tier)\(|/(program|leftovers|testbed|containertest|chdbtest|seaweedtest)"`)
 
-// dependsOnTier reports whether the tests in dir differ between the tiers, or cannot be read.
-func dependsOnTier(dir string) bool {
-	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+var startsGoroutine = regexp.MustCompile(`\bgo [\w.]+\(|\.Go\(|AfterFunc\(`)
+
+// contains reports whether a file of a package that matches glob contains pattern, or cannot be read.
+func contains(pkg, glob string, pattern *regexp.Regexp) bool {
+	files, err := filepath.Glob(filepath.Join(".", strings.TrimPrefix(pkg, module), glob))
 	return err != nil || slices.ContainsFunc(files, func(file string) bool {
 		text, err := os.ReadFile(file)
-		return err != nil || tierCall.Match(text)
+		return err != nil || pattern.Match(text)
 	})
 }
 
