@@ -46,7 +46,7 @@ func TestGoGet(t *testing.T) {
 	dir, root := t.TempDir(), said("git", "rev-parse", "--show-toplevel")
 	run := func(env []string, args ...string) string {
 		cmd := exec.Command("go", args...)
-		cmd.Dir, cmd.Env = dir, slices.Concat(os.Environ(), []string{"GOWORK=off", "GOFLAGS=-modcacherw -mod=mod", "GOSUMDB=off"}, env)
+		cmd.Dir, cmd.Env = dir, slices.Concat(os.Environ(), []string{"GOWORK=off", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -modcacherw -mod=mod", "GOSUMDB=off"}, env)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)

@@ -31,7 +31,7 @@ func TestOutsideTheCheckout(t *testing.T) {
 		}
 	}
 	cmd := exec.Command("go", "run", "-mod=mod", ".", "-jobs", "500")
-	cmd.Dir, cmd.Env = dir, append(cmd.Environ(), "GOFLAGS=", "GOWORK=off")
+	cmd.Dir, cmd.Env = dir, append(cmd.Environ(), "GOWORK=off")
 	out, err := cmd.CombinedOutput()
 	if err != nil || strings.Count(string(out), "utilization") != 4 {
 		t.Fatalf("%v\n%s", err, out)
