@@ -37,9 +37,6 @@ func openControl(t *testing.T) *fabric.Control {
 
 // The system over the real journal and store keeps the promises of both services.
 func TestConformanceInProcess(t *testing.T) {
-	if testenv.Race && testenv.Tier() == testenv.TierIntegration {
-		t.Skip(testenv.ReasonQuick) // TestConformanceOverHTTP runs the same calls under the race detector
-	}
 	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)
