@@ -270,7 +270,11 @@ func TestLongLogIsShippedLive(t *testing.T) {
 	}
 	f.awaitDone(t, j)
 	f.do(func() {
-		if s := log(); len(s) != 300016 || !strings.HasPrefix(s, "begin\nxx") || !strings.HasSuffix(s, "xx\ntick\nend\n") || strings.Count(s, "?") < 280_000 {
+		// How much of the middle is shipped before the worker drops it depends on the job's speed.
+		want := "begin\n" + strings.Repeat("x", 300000) + "\ntick\nend\n"
+		s := log()
+		if len(s) != len(want) || s[:8<<10] != want[:8<<10] || !strings.HasSuffix(s, want[len(want)-6<<10:]) ||
+			!strings.Contains(s, "?") || strings.Count(s, "x")+strings.Count(s, "?") != 300000 {
 			t.Errorf("%d bytes, %d left out, end %q", len(s), strings.Count(s, "?"), s[max(0, len(s)-20):])
 		}
 		if n := j.completion.Notes; len(n) != 1 || !strings.Contains(n[0], "standard output has 300016 bytes") {
