@@ -69,7 +69,15 @@ func TestGoGet(t *testing.T) {
 	if out := run(nil, "test", "-v", "-vet=off", "."); !strings.Contains(out, "--- PASS: TestBill") {
 		t.Fatalf("the test did not run:\n%s", out)
 	}
-	if cgo := run(nil, "list", "-test", "-deps", "-f", "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}", "."); cgo != "" {
-		t.Errorf("these packages need a C compiler:\n%s", cgo)
+	// Without a C compiler, the same files are compiled.
+	files := func(cgo string) []string {
+		const format = "{{if not .Standard}}{{.ImportPath}} {{.GoFiles}} {{.CgoFiles}}{{end}}"
+		return strings.Split(run([]string{"CGO_ENABLED=" + cgo}, "list", "-test", "-deps", "-f", format, "."), "\n")
+	}
+	with, without := files("1"), files("0")
+	for _, line := range slices.Concat(with, without) {
+		if slices.Contains(with, line) != slices.Contains(without, line) && !strings.HasPrefix(line, "example.com/shop.test ") {
+			t.Errorf("this package depends on cgo: %s", line)
+		}
 	}
 }
