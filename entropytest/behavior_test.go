@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -137,6 +138,8 @@ func failures(t *testing.T, serve serveFunc) {
 			return make(chan int), nil
 		case "panic":
 			panic("oops")
+		case "goexit":
+			runtime.Goexit()
 		case "permanent":
 			return nil, job.Permanent(errors.New("for good"))
 		}
@@ -149,6 +152,7 @@ func failures(t *testing.T, serve serveFunc) {
 		{"large result", "the handler's result has 102402 bytes, at most 65536 are allowed; write an artifact instead", "", 2},
 		{"not JSON", "cannot encode the handler's result as JSON: json: unsupported type: chan int", "", 2},
 		{"panic", "the handler panicked: oops (the stack trace is in its standard error)", "panic: oops", 2},
+		{"goexit", "the handler did not return: it called runtime.Goexit, as t.Fatal does", "", 2},
 		{"permanent", "for good", "", 1},
 		{strings.Repeat("e", 10_000), strings.Repeat("e", entropy.MaxMessage-3) + "...", "", 2},
 	} {

@@ -49,30 +49,39 @@ func (a *Attempt) Call(c *entropy.Completion, do func(context.Context) (any, err
 	if a.ctx.Err() != nil {
 		return
 	}
-	defer func() {
-		if p := recover(); p != nil {
-			stack := debug.Stack()
-			fail(c, fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p))
-			_, _ = fmt.Fprintf(stderr(), "panic: %v\n\n%s", p, stack) // never fails
-		}
-	}()
-	result, err := do(a.ctx)
+	var result []byte
+	err := errors.New("the handler did not return: it called runtime.Goexit, as t.Fatal does")
+	var wg sync.WaitGroup
+	wg.Go(func() { // in its own goroutine, so that Goexit does not end the caller
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p)
+				_, _ = fmt.Fprintf(stderr(), "panic: %v\n\n%s", p, debug.Stack()) // never fails
+			}
+		}()
+		result, err = encode(do(a.ctx))
+	})
+	wg.Wait()
 	if err != nil {
 		fail(c, err)
 		return
 	}
-	if result != nil {
-		if c.Result, err = json.Marshal(result); err != nil {
-			fail(c, fmt.Errorf("cannot encode the handler's result as JSON: %w", err))
-			return
-		}
+	c.Outcome, c.Result = entropy.OutcomeSucceeded, result
+}
+
+// encode returns a handler's result as JSON.
+func encode(result any, err error) ([]byte, error) {
+	if err != nil || result == nil {
+		return nil, err
 	}
-	if n := len(c.Result); n > entropy.MaxResult {
-		c.Result = nil
-		fail(c, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", n, entropy.MaxResult))
-		return
+	b, err := json.Marshal(result)
+	if err != nil {
+		return nil, fmt.Errorf("cannot encode the handler's result as JSON: %w", err)
 	}
-	c.Outcome = entropy.OutcomeSucceeded
+	if len(b) > entropy.MaxResult {
+		return nil, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", len(b), entropy.MaxResult)
+	}
+	return b, nil
 }
 
 // End ends the attempt. If it was stopped, the reason replaces the outcome in c.
