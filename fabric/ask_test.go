@@ -150,6 +150,7 @@ func TestAskBeforeRun(t *testing.T) {
 // ID of its action, and a viewer who comes later reads what has happened.
 func TestShellAsksAndHears(t *testing.T) {
 	t.Parallel()
+	needNATS(t)
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	dir := t.TempDir()
 	for _, spec := range []entropy.TokenSpec{{Role: entropy.RoleProducer, Name: "karma", Commands: []string{"restart_job"}}, {Role: entropy.RoleViewer, Name: "screen"}} {

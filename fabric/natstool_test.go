@@ -30,14 +30,21 @@ var natsTool = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(string(out)), err
 })
 
-// shell runs a script in which nats is that tool, and returns what it prints.
-func shell(t *testing.T, dir, script string) string {
+// needNATS returns that tool. Building it can take minutes, so call it before anything that expires.
+func needNATS(t *testing.T) string {
 	t.Helper()
 	testenv.Integration(t)
 	tool, err := natsTool()
 	if err != nil {
 		testenv.Missing(t, "the nats tool cannot be built here: %v", err)
 	}
+	return tool
+}
+
+// shell runs a script in which nats is that tool, and returns what it prints.
+func shell(t *testing.T, dir, script string) string {
+	t.Helper()
+	tool := needNATS(t)
 	cmd := exec.CommandContext(await.Context(t, time.Minute), "sh", "-euc", "nats() { '"+tool+"' \"$@\"; }\n"+script)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "XDG_CONFIG_HOME="+dir), t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the tool ends with the shell
@@ -54,6 +61,7 @@ func shell(t *testing.T, dir, script string) string {
 // result is heard by a viewer.
 func TestShellIsAnExecutor(t *testing.T) {
 	t.Parallel()
+	needNATS(t)
 	doc, err := os.ReadFile("../docs/actions/writing-an-executor.md")
 	if err != nil {
 		t.Fatal(err)
@@ -135,6 +143,7 @@ func (anybody) User(id string) (bus.Credential, bool) {
 // the facts. An executor without a token claims what it asks for.
 func TestStrangersOnTheBus(t *testing.T) {
 	t.Parallel()
+	needNATS(t)
 	outside, err := bus.Start(t.Context(), bus.Config{Name: "outside", Dir: t.TempDir(), Listen: "127.0.0.1:0", Users: anybody{}, Logger: testLogger()})
 	if err != nil {
 		t.Fatal(err)
