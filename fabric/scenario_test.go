@@ -140,8 +140,12 @@ func TestAgentKilled(t *testing.T) {
 	c := l.client()
 	w := l.worker("w1", 2)
 	during, after := l.submit(c, l.gated("during")), l.submit(c, l.gated("after"))
-	l.untilState(c, during, entropy.Running)
-	l.untilState(c, after, entropy.Running)
+	for _, id := range []entropy.JobID{during, after} { // a job is running from its ACK on, before its process starts
+		await.Until(t, "the job's first output", func() bool {
+			chunk, _ := c.Log(t.Context(), entropy.LogQuery{JobID: id, Stream: "stdout"})
+			return len(chunk.Data) > 0
+		})
+	}
 	w.agent.Kill()
 	l.open("during", 1) // ends while no agent is there
 	eventually(t, 10*time.Second, func() bool { return len(w.pids("jobs")) <= 2 }, func() string { return "the job did not end" })
