@@ -49,14 +49,14 @@ func (s *System) newParts() (p parts) {
 	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
 		Check: s.checkScheduled, Submit: s.submitScheduled})
 	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
-		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal, Freed: s.quotas.freed,
+		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal,
 		Policy: s.policy.Load, Now: cfg.Now})
 	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
 		Expired: cfg.Expired, Logger: cfg.Logger})
 	p.checkpoints = checkpoints.New(checkpoints.Config{Store: cfg.Checkpoints, Jobs: s.jobs, Operations: s.ops,
 		Disk: p.disk, Removal: &s.removal, Saved: s.releaseEvacuees, Policy: s.policy.Load, Logger: cfg.Logger})
 	p.mailService = mail.New(mail.Config{Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
-		Events: s.treeJournal.JobEvents, Fits: s.mailFits, Unfinished: s.trees.unfinished})
+		Events: s.treeJournal.JobEvents, Disk: p.disk, Unfinished: s.trees.unfinished})
 	p.resultService = results.New(s.jobs, cfg.Store)
 	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service
 	p.diskService, p.contentService, p.checkpointService = p.disk.Service, p.content.Service, p.checkpoints.Service

@@ -12,16 +12,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
-// quotas knows what tenants have that a submission is compared with: how many of their jobs
-// wait, and the bytes that their jobs have left. What is being submitted counts until it is
-// recorded, so that calls at one time do not exceed a limit together. It is safe for
-// concurrent use.
+// quotas counts the waiting jobs of tenants. A job counts from its admission, so that concurrent
+// submissions cannot exceed a limit together. It is safe for concurrent use.
 type quotas struct {
 	mu      sync.Mutex
 	waiting map[string]int
 	coming  map[entropy.JobID]string // the tenants of jobs that are being submitted
 	expects map[string]int           // how many those are, by tenant
-	stored  map[string]int64         // bytes, of tenants whose are counted
 }
 
 // waits reports whether a job has not ended and is at no worker.
@@ -30,13 +27,9 @@ func waits(j *entropy.Job) bool {
 }
 
 // changed follows a commit.
-func (q *quotas) changed(before, j *entropy.Job, size func(*entropy.Job) int64) {
+func (q *quotas) changed(before, j *entropy.Job) {
 	had, has := waits(before), waits(j)
-	mail := j.Mail().Stored
-	if before != nil {
-		mail -= before.Mail().Stored
-	}
-	if had == has && !j.State.Terminal() && mail == 0 {
+	if had == has {
 		return
 	}
 	tenant := j.TenantName()
@@ -44,20 +37,9 @@ func (q *quotas) changed(before, j *entropy.Job, size func(*entropy.Job) int64) 
 	defer q.mu.Unlock()
 	if has {
 		q.arrived(j.ID)
-	}
-	if had != has {
-		n := 1
-		if had {
-			n = -1
-		}
-		addTo(q.waiting, tenant, n)
-	}
-	if _, counted := q.stored[tenant]; !counted {
-		return
-	}
-	q.stored[tenant] += mail // mail counts at once, because a running job can get any amount
-	if j.State.Terminal() && (before == nil || !before.State.Terminal()) {
-		q.stored[tenant] += size(j)
+		addTo(q.waiting, tenant, 1)
+	} else {
+		addTo(q.waiting, tenant, -1)
 	}
 }
 
@@ -99,17 +81,6 @@ func (q *quotas) room(tenant string, n int, policy *entropy.Policy) error {
 		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: tenant %s has %d queued jobs and a limit of %d; cannot add %d more",
 			tenant, has, t.MaxQueued, n).
 			WithHint("wait until some jobs start, cancel some, or ask an operator to raise the limit: entropy tenant set %s --max-queued %d", tenant, has+n)
-	}
-	return q.storageLeft(tenant, policy)
-}
-
-// storageLeft returns an error if a tenant has used up its storage. The caller holds the lock.
-func (q *quotas) storageLeft(tenant string, policy *entropy.Policy) error {
-	t := policy.Tenants[tenant]
-	if stored := entropy.Amount(q.stored[tenant]) * entropy.Unit; t.MaxStorage > 0 && stored >= t.MaxStorage {
-		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: the artifacts and logs of tenant %s use %s bytes, and the limit is %s",
-			tenant, stored, t.MaxStorage).
-			WithHint("ask an operator to raise the limit: entropy tenant set %s --max-storage %s", tenant, 2*stored)
 	}
 	return nil
 }
@@ -161,11 +132,6 @@ func (q *quotas) describe(uses map[string]entropy.TenantUse) {
 		u.Queued = n
 		uses[tenant] = u
 	}
-	for tenant, n := range q.stored {
-		u, bytes := uses[tenant], entropy.Amount(n)*entropy.Unit
-		u.Storage = &bytes
-		uses[tenant] = u
-	}
 }
 
 // settle says that what was let come is recorded, or is not coming.
@@ -182,9 +148,32 @@ func (q *quotas) settle(more map[string][]entropy.JobID) {
 // admit refuses new jobs that their tenants may not have. Done is to be called when they are
 // recorded, or are not coming.
 func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) (done func(), err error) {
-	if err := s.withinLimits(ctx, n, job); err != nil {
+	charged, err := s.withinLimits(ctx, n, job)
+	if err != nil {
 		return nil, err
 	}
+	queued, err := s.withinQueueLimits(ctx, n, job)
+	if err != nil {
+		charged()
+		return nil, err
+	}
+	return func() { queued(); charged() }, nil
+}
+
+// wouldAdmit returns the error that admit would return for a new job, or an array of n members.
+// It charges nothing, and the inputs need not be uploaded.
+func (s *System) wouldAdmit(ctx context.Context, n int, spec *entropy.JobSpec) error {
+	policy := s.policy.Load()
+	if err := cmp.Or(policy.CheckPriority(tenantOf(spec), spec.Priority), s.disk.CheckJob(ctx, spec)); err != nil {
+		return err
+	}
+	s.quotas.mu.Lock()
+	defer s.quotas.mu.Unlock()
+	return s.quotas.room(tenantOf(spec), n, policy)
+}
+
+// withinQueueLimits reserves places in their tenants' queues for new jobs, until done is called.
+func (s *System) withinQueueLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) (done func(), err error) {
 	more := s.limited(n, job, nil)
 	if len(more) == 0 {
 		return func() {}, nil
@@ -207,24 +196,36 @@ func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID,
 }
 
 // withinLimits refuses new jobs whose priority is above their tenant's limit, or whose tenant has no
-// disk space left for them.
-func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) error {
+// disk space left for them. Unless it fails, call done as for admit.
+func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) (done func(), err error) {
+	var charges []func()
+	done = func() {
+		for _, settle := range charges {
+			settle()
+		}
+	}
 	var passed *entropy.JobSpec
 	for i := range n {
 		id, spec := job(i)
 		if passed != nil && passed.Array != nil && spec.Array != nil && passed.Array.Of == spec.Array.Of && passed.Project == spec.Project {
 			continue // members share their files, which may be many
 		}
-		refused := s.specWithinLimits(ctx, spec, true)
+		refused := s.policy.Load().CheckPriority(tenantOf(spec), spec.Priority)
+		if refused == nil {
+			var settle func()
+			settle, refused = s.disk.ChargeJob(ctx, id, spec)
+			charges = append(charges, settle)
+		}
 		if refused == nil {
 			passed = spec
 			continue
 		}
 		if known, err := s.cfg.Journal.States(ctx, []entropy.JobID{id}); err != nil || len(known) == 0 { // a repeat needs no room
-			return cmp.Or(err, refused)
+			done()
+			return nil, cmp.Or(err, refused)
 		}
 	}
-	return nil
+	return done, nil
 }
 
 // specWithinLimits checks a job, or the job of a schedule, which needs no space but for its inputs.
@@ -242,7 +243,7 @@ func (s *System) limited(n int, job func(int) (entropy.JobID, *entropy.JobSpec),
 	for i := range n {
 		id, spec := job(i)
 		tenant := tenantOf(spec)
-		if t := policy.Tenants[tenant]; (t.MaxQueued > 0 || t.MaxStorage > 0) && known[id] == "" {
+		if t := policy.Tenants[tenant]; t.MaxQueued > 0 && known[id] == "" {
 			if more == nil {
 				more = make(map[string][]entropy.JobID)
 			}
@@ -295,22 +296,4 @@ func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
 		list = append(list, entropy.TenantInfo{Name: name, TenantPolicy: policy.Tenants[name], Use: uses[name]})
 	}
 	return list, nil
-}
-
-// mailFits refuses a message to a job whose tenant has used up its storage.
-func (s *System) mailFits(ctx context.Context, to entropy.JobID) error {
-	policy := s.policy.Load()
-	s.quotas.mu.Lock()
-	limited := len(s.quotas.stored) > 0
-	s.quotas.mu.Unlock()
-	if !limited {
-		return nil
-	}
-	j, err := s.jobs.FindJob(ctx, to)
-	if err != nil {
-		return err
-	}
-	s.quotas.mu.Lock()
-	defer s.quotas.mu.Unlock()
-	return s.quotas.storageLeft(j.TenantName(), policy)
 }

@@ -179,13 +179,12 @@ func TestMaxStorage(t *testing.T) {
 		}
 		run("before", 600)
 		l.limit("ann", entropy.TenantPolicy{MaxStorage: 1000 * entropy.Unit})
-		l.pass(time.Second) // it is counted
 		run("more", 300)
 		if u := l.use("ann"); u.Storage == nil || *u.Storage != 900*entropy.Unit {
 			t.Fatalf("it has %+v", u)
 		}
 		run("last", 100)
-		if err := l.offer(ofAnn("full")); entropy.ErrorCode(err) != entropy.CodeForbidden || !strings.Contains(err.Error(), "use 1000 bytes, and the limit is 1000") {
+		if err := l.offer(ofAnn("full")); entropy.ErrorCode(err) != entropy.CodeForbidden || !strings.Contains(err.Error(), "uses 1000 B of its 1000 B (output 1000 B)") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -171,7 +171,7 @@ func (s *System) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("count waiting jobs: %w", err)
 	}
-	s.quotas = quotas{waiting: waiting, coming: make(map[entropy.JobID]string), expects: make(map[string]int), stored: make(map[string]int64)}
+	s.quotas = quotas{waiting: waiting, coming: make(map[entropy.JobID]string), expects: make(map[string]int)}
 	s.graph = newGraph()
 	if err := s.loadGraph(ctx); err != nil {
 		return fmt.Errorf("load job dependencies: %w", err)
@@ -360,9 +360,6 @@ func (s *System) listen(ctx context.Context) {
 			wait()
 			s.watchClock()
 			s.refundOutage()
-			if tenants := s.quotas.uncounted(s.policy.Load()); tenants != nil {
-				s.stopped.Go(func() { s.countStorage(tenants) })
-			}
 		}
 		now := s.listening.Now() // this ticks
 		if now-saved < saveInterval-every/2 {

@@ -61,6 +61,17 @@ func (t *tally) add(ch *entropy.Change) {
 	}
 }
 
+// Removed tells the system that a prune has removed files, and this many finished jobs of each
+// state. The storage of tenants is measured again.
+func (s *System) Removed(jobs map[entropy.State]int64) {
+	s.disk.Invalidate()
+	s.tally.mu.Lock()
+	defer s.tally.mu.Unlock()
+	for state, n := range jobs {
+		s.tally.states[state] -= n
+	}
+}
+
 // onCommit follows the journal: it is called with every committed batch, in
 // commit order, by the committer. It must not block; only while the system starts
 // does it wait for the actors that it tells.
@@ -133,7 +144,8 @@ func (s *System) onCommit(batch []entropy.Change) {
 // followJob keeps the counts and indexes that a committed change of a job concerns.
 func (s *System) followJob(before, j *entropy.Job) {
 	s.retries.of(j).changed(before, j)
-	s.quotas.changed(before, j, s.SizeOf)
+	s.quotas.changed(before, j)
+	s.disk.JobChanged(before, j)
 	s.refusals.changed(before, j)
 	s.lost.changed(before, j)
 	s.members.changed(before, j)

@@ -23,7 +23,7 @@ type FoundMail struct {
 	Versions []uint64     // ascending
 }
 
-// Repeated is the answer to an [entropy.PutMail] whose key is known.
+// Repeated is the answer to an [entropy.PutMail] whose key is known. One without a body only looks up its key.
 type Repeated struct{ Number, Version uint64 }
 
 const (
@@ -89,6 +89,9 @@ func (a *Actor) loadMail(c *es.Context) error {
 	if err := a.reload(c); err != nil {
 		return err
 	}
+	if a.job.FilesDeletedAt != nil && a.job.Mailbox != nil {
+		return entropy.Errorf(entropy.CodeConflict, "job %s has finished, and its messages were deleted with its files", a.id)
+	}
 	if err := a.job.CheckMailbox(); err != nil || a.mail != nil && a.mail.version == a.job.Version {
 		return err
 	}
@@ -135,6 +138,10 @@ func (a *Actor) onMail(c *es.Context, message any) {
 	case entropy.PutMail:
 		if number, known := a.mail.keys[m.Key]; known {
 			c.Reply(Repeated{number, a.mail.messages[number].version}, nil)
+			return
+		}
+		if m.Body == nil {
+			c.Reply(nil, nil)
 			return
 		}
 		cmd = m

@@ -11,7 +11,7 @@ type DiskService interface {
 	// DiskUsage measures what a tenant stores on the control plane. An empty tenant means the
 	// caller's own, or the default tenant.
 	DiskUsage(ctx context.Context, tenant string) (DiskUsage, error)
-	// DeleteFiles deletes the inputs, artifacts, output and checkpoints of a finished job, or of
+	// DeleteFiles deletes the inputs, artifacts, output, checkpoints and messages of a finished job, or of
 	// all members of a finished array. The job's record stays. Repeating it is harmless. It
 	// returns CodeConflict if the job has not finished or is pinned.
 	DeleteFiles(ctx context.Context, id core.JobID) (DeletedFiles, error)
@@ -30,6 +30,12 @@ type DiskUsage struct {
 	Output      int64 `json:"output"`
 	Checkpoints int64 `json:"checkpoints"`
 	Uploads     int64 `json:"uploads"` // that no job uses; tracked only while the tenant has a limit
+
+	Messages int64 `json:"messages"` // and replies
+	Records  int64 `json:"records"`  // the specs and results of jobs, beyond 4 KiB each
+	// Unpruned is the size of the messages and records of jobs whose files were deleted. It is not
+	// part of Total, but the journal holds it until the jobs are pruned.
+	Unpruned int64 `json:"unpruned"`
 
 	// Largest are the jobs and arrays that store most, the largest first.
 	Largest []JobDiskUsage `json:"largest"`

@@ -74,7 +74,7 @@ type TenantPolicy struct {
 	MaxGPUs    jobs.Amount `json:"max_gpus,omitempty"`    // that its jobs hold at once; 0 means no limit
 	GPUHours   jobs.Amount `json:"gpu_hours,omitempty"`   // that its jobs may hold in a week, see WeekOf; 0 means no limit
 	MaxQueued  int         `json:"max_queued,omitempty"`  // jobs that wait; more are not accepted. 0 means no limit
-	MaxStorage jobs.Amount `json:"max_storage,omitempty"` // bytes of results and output; with more, no job is accepted. 0 means no limit
+	MaxStorage jobs.Amount `json:"max_storage,omitempty"` // bytes of artifacts, output and messages; with more, no job is accepted. 0 means no limit
 
 	// MaxDisk limits the bytes of everything that the tenant stores, as it is written; see
 	// [DiskUsage]. 0 means no limit.
@@ -246,8 +246,7 @@ type TenantUse struct {
 	Queued   int         `json:"queued"`    // jobs that wait, for whatever
 	GPUs     jobs.Amount `json:"gpus"`      // that its jobs hold
 	GPUHours jobs.Amount `json:"gpu_hours"` // that they have held since Monday, see WeekOf
-	// Storage is the bytes of results and output of jobs that have ended; nil of a tenant
-	// without a limit, whose are not counted.
+	// Storage is the bytes that count against MaxStorage; nil for a tenant without that limit.
 	Storage *jobs.Amount `json:"storage"`
 
 	Slots int          `json:"slots,omitempty"` // that its jobs hold

@@ -16,7 +16,7 @@ func (s *Service) DeleteUploads(ctx context.Context, tenant string) (deleted ent
 	tenant = callerTenant(ctx, tenant)
 	defer s.accounts.expire(tenant)
 	err = s.measured(ctx, tenant, func(a *account) error {
-		unused := slices.DeleteFunc(slices.Clone(a.count.unused), func(hash string) bool { return a.arriving[hash] > 0 })
+		unused := slices.DeleteFunc(slices.Collect(maps.Keys(a.count.unused)), func(hash string) bool { return a.arriving[hash] > 0 })
 		for _, hash := range unused {
 			deleted.Bytes += a.count.content[hash]
 		}
@@ -56,7 +56,15 @@ func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, 
 		return 0, err
 	}
 	content := make(map[string]int64)
-	for _, j := range jobs {
+	for i, listed := range jobs {
+		j, err := s.cfg.Jobs.Journal.Job(ctx, listed.ID) // a listing has only one attempt
+		if err != nil {
+			return 0, err
+		}
+		if j.TenantName() != listed.TenantName() || !j.CreatedAt.Equal(listed.CreatedAt) {
+			return 0, entropy.Errorf(entropy.CodeNotFound, "job %s was pruned", j.ID)
+		}
+		jobs[i] = j
 		if j.FilesDeletedAt == nil {
 			n++
 			maps.Copy(content, s.inputSizes(&j.Spec))
@@ -109,13 +117,8 @@ func (s *Service) deletable(ctx context.Context, id entropy.JobID) ([]*entropy.J
 
 // deleteFilesOf records the deletion, and removes the job's output and checkpoints.
 func (s *Service) deleteFilesOf(ctx context.Context, j *entropy.Job) error {
-	stored := s.SizeOf(j)
-	out, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}})
-	if err != nil {
+	if _, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}}); err != nil {
 		return err
-	}
-	if !out.Decision.Repeat {
-		s.cfg.Freed(j.TenantName(), stored)
 	}
 	var attempts []entropy.AssignmentID
 	for i := range j.Attempts {

@@ -1,4 +1,5 @@
-// Package disk measures the disk use of tenants, enforces their limits on it, and deletes their files.
+// Package disk keeps the account of what each tenant stores, enforces the limits MaxDisk and
+// MaxStorage on it, and deletes files.
 package disk
 
 import (
@@ -28,7 +29,7 @@ type Store interface {
 
 // Config configures a [Service].
 type Config struct {
-	Store       Store       // nil: nothing is measured or limited
+	Store       Store       // nil: only MaxStorage is enforced
 	Checkpoints interface { // may be nil
 		PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error
 	}
@@ -36,8 +37,7 @@ type Config struct {
 	InputHashes func(spec *entropy.JobSpec) []string
 	Jobs        *jobdir.Directory
 	Operations  *operation.Log
-	Removal     sync.Locker                      // see actors.System.RemovalLock
-	Freed       func(tenant string, bytes int64) // called when a job's files have been deleted
+	Removal     sync.Locker // see actors.System.RemovalLock
 	Policy      func() *entropy.Policy
 	Now         func() time.Time
 }

@@ -1,13 +1,12 @@
 package disk
 
 import (
-	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // The disk use of a tenant with a limit is measured when it is first needed, and charged before
@@ -33,6 +32,13 @@ type account struct {
 	arriving map[string]int
 	// attached is the attached output that is charged and not stored yet, in bytes.
 	attached int64
+	// sending is the same for messages and replies.
+	sending int64
+	// admitted has the specs that are charged and not in the journal yet.
+	admitted map[*specCharge]bool
+	// results is the size of the results that were committed since count was last updated. The
+	// committer adds to it, and must not wait for the lock.
+	results atomic.Int64
 }
 
 func (q *accounts) account(tenant string) *account {
@@ -42,7 +48,8 @@ func (q *accounts) account(tenant string) *account {
 		q.tenants = make(map[string]*account)
 	}
 	if q.tenants[tenant] == nil {
-		q.tenants[tenant] = &account{staged: make(map[entropy.AssignmentID]map[string]int64), arriving: make(map[string]int)}
+		q.tenants[tenant] = &account{staged: make(map[entropy.AssignmentID]map[string]int64), arriving: make(map[string]int),
+			admitted: make(map[*specCharge]bool)}
 	}
 	return q.tenants[tenant]
 }
@@ -64,14 +71,6 @@ func (q *accounts) expire(tenant string) {
 	}
 }
 
-// limit returns a tenant's limit in bytes, or 0.
-func (s *Service) limit(tenant string) int64 {
-	if s.cfg.Store == nil {
-		return 0
-	}
-	return int64(s.cfg.Policy().Tenants[tenant].MaxDisk / entropy.Unit)
-}
-
 // write is something that a tenant is about to store.
 type write struct {
 	what  string               // for the error
@@ -79,34 +78,31 @@ type write struct {
 	then  func(*account) error // counts it, once it is known to fit
 	// full refuses it even if it needs nothing, when no space is left.
 	full bool
+	// newWork marks a job or a message. MaxStorage refuses only those, so that running jobs can finish.
+	newWork bool
+	// journaled marks data that stays in the journal until its job is pruned.
+	journaled bool
 }
 
-// charge counts a write, or returns CodeTooLarge if it would exceed the tenant's limit.
+// charge counts a write, or returns an error if a limit of the tenant refuses it.
 func (s *Service) charge(ctx context.Context, tenant string, w write) error {
-	limit := s.limit(tenant)
-	if limit == 0 {
+	limits := s.limits(tenant)
+	if limits.none() {
 		return nil
 	}
 	a := s.accounts.account(tenant)
 	a.Lock()
 	defer a.Unlock()
-	fits := func() bool {
-		n := w.needs(a.count)
-		return n == 0 && !w.full || a.count.total()+max(n, 1) <= limit
+	if a.count != nil {
+		a.count.Records += a.results.Swap(0)
 	}
-	if a.count == nil || !fits() && s.cfg.Now().After(a.freshUntil) {
+	if a.count == nil || s.cfg.Now().After(a.freshUntil) && limits.check(a.count, &w) != nil {
 		if err := s.remeasure(ctx, tenant, a); err != nil {
 			return err
 		}
 	}
-	if !fits() {
-		more := ""
-		if n := w.needs(a.count); n > 0 {
-			more = ", and " + w.what + " needs " + human.Size(n) + " more"
-		}
-		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %s of its %s%s",
-			tenant, human.Size(a.count.total()), human.Size(limit), more).
-			WithHint("see what uses the space with: entropy files usage")
+	if err := limits.check(a.count, &w); err != nil {
+		return err
 	}
 	return w.then(a)
 }
@@ -114,20 +110,26 @@ func (s *Service) charge(ctx context.Context, tenant string, w write) error {
 // remeasure replaces an account's count. The caller holds its lock.
 func (s *Service) remeasure(ctx context.Context, tenant string, a *account) error {
 	began := s.cfg.Now()
+	a.count = nil
+	a.results.Store(0)
 	count, err := s.measure(context.WithoutCancel(ctx), tenant, a.staged) // the next caller needs it too
 	if err != nil {
 		return err
 	}
 	now := s.cfg.Now()
 	count.Output += a.attached
+	count.Messages += a.sending
+	for c := range a.admitted {
+		count.addSpec(c)
+	}
 	a.count, a.freshUntil = count, now.Add(max(remeasureAfter, 10*now.Sub(began)))
 	return nil
 }
 
-// chargeJob charges a write to the tenant of a job. It reads the job only if some tenant has a limit.
-func (s *Service) chargeJob(ctx context.Context, id entropy.JobID, w write) error {
+// chargeOwner charges a write to the tenant of a job. It reads the job only if some tenant has a limit.
+func (s *Service) chargeOwner(ctx context.Context, id entropy.JobID, w write) error {
 	for tenant := range s.cfg.Policy().Tenants {
-		if s.limit(tenant) == 0 {
+		if s.limits(tenant).none() {
 			continue
 		}
 		j, err := s.cfg.Jobs.Journal.Job(ctx, id)
@@ -144,6 +146,9 @@ func (s *Service) chargeJob(ctx context.Context, id entropy.JobID, w write) erro
 func (s Manager) ChargeUpload(ctx context.Context, hash string, size int64) (done func(), err error) {
 	tenant := entropy.PrincipalFrom(ctx).Within()
 	done = func() {}
+	if s.limits(tenant).disk == 0 {
+		return done, nil
+	}
 	err = s.charge(ctx, tenant, write{what: "the upload",
 		needs: func(c *usage) int64 { return c.uncounted(hash, size) },
 		then: func(a *account) error {
@@ -155,41 +160,18 @@ func (s Manager) ChargeUpload(ctx context.Context, hash string, size int64) (don
 					delete(a.arriving, hash)
 				}
 			}
-			a.count.add(&a.count.Uploads, hash, size)
+			a.count.addUpload(hash, size)
 			return s.cfg.Store.NoteUpload(tenant, hash, size)
 		}})
 	return done, err
 }
 
-// ChargeInputs charges the inputs of a new job or schedule. A job that runs is also refused if no
-// space is left for its results.
-func (s Manager) ChargeInputs(ctx context.Context, spec *entropy.JobSpec, runs bool) error {
-	tenant := cmp.Or(spec.Tenant, entropy.DefaultTenant)
-	if s.limit(tenant) == 0 {
-		return nil
-	}
-	sizes := s.inputSizes(spec)
-	return s.charge(ctx, tenant, write{what: "the job", full: runs,
-		needs: func(c *usage) (n int64) {
-			for hash, size := range sizes {
-				n += c.uncounted(hash, size)
-			}
-			return n
-		},
-		then: func(a *account) error {
-			for hash, size := range sizes {
-				a.count.add(&a.count.Inputs, hash, size)
-			}
-			return nil
-		}})
-}
-
 // ChargeArtifact charges an artifact that an attempt stages.
 func (s Manager) ChargeArtifact(ctx context.Context, id entropy.JobID, attempt entropy.AssignmentID, hash string, size int64) error {
-	return s.chargeJob(ctx, id, write{what: "the artifact",
+	return s.chargeOwner(ctx, id, write{what: "the artifact",
 		needs: func(c *usage) int64 { return c.uncounted(hash, size) },
 		then: func(a *account) error {
-			if a.count.uncounted(hash, size) == 0 {
+			if a.count.uncounted(hash, size) == 0 && !a.count.unused[hash] {
 				return nil
 			}
 			if a.staged[attempt] == nil {
@@ -204,7 +186,7 @@ func (s Manager) ChargeArtifact(ctx context.Context, id entropy.JobID, attempt e
 // ChargeOutput charges size bytes of an attempt's output.
 func (s Manager) ChargeOutput(ctx context.Context, u *entropy.LogUpload, size int) error {
 	var growth int64
-	return s.chargeJob(ctx, u.JobID, write{what: "the output",
+	return s.chargeOwner(ctx, u.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
 			growth = s.outputGrowth(u.AssignmentID, u.Stream, u.Offset+int64(size))
 			return growth
@@ -222,7 +204,7 @@ func (s *Service) outputGrowth(a entropy.AssignmentID, stream string, end int64)
 func (s Manager) ChargeAttached(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
 	var growth int64
 	done = func(bool) {}
-	err = s.chargeJob(ctx, c.JobID, write{what: "the output",
+	err = s.chargeOwner(ctx, c.JobID, write{what: "the output",
 		needs: func(*usage) int64 {
 			growth = s.outputGrowth(c.AssignmentID, Stdout, int64(len(c.Attached.Stdout))) +
 				s.outputGrowth(c.AssignmentID, Stderr, int64(len(c.Attached.Stderr)))
@@ -245,7 +227,7 @@ func (s Manager) ChargeAttached(ctx context.Context, c *entropy.Completion) (don
 
 // ChargeCheckpoint checks that more bytes of a job's checkpoints fit, and with keep counts them.
 func (s Manager) ChargeCheckpoint(ctx context.Context, id entropy.JobID, size int64, keep bool) error {
-	return s.chargeJob(ctx, id, write{what: "the checkpoint",
+	return s.chargeOwner(ctx, id, write{what: "the checkpoint",
 		needs: func(*usage) int64 { return max(size, 0) },
 		then: func(a *account) error {
 			if keep {
@@ -257,7 +239,7 @@ func (s Manager) ChargeCheckpoint(ctx context.Context, id entropy.JobID, size in
 
 // ReweighCheckpoints updates the count after a job's old checkpoints were removed.
 func (s Manager) ReweighCheckpoints(j *entropy.Job) {
-	if s.limit(j.TenantName()) == 0 {
+	if s.limits(j.TenantName()).disk == 0 {
 		return
 	}
 	a := s.accounts.account(j.TenantName())
@@ -277,7 +259,13 @@ func (s Manager) Describe(ctx context.Context, uses map[string]entropy.TenantUse
 		}
 		err := s.charge(ctx, tenant, write{needs: func(*usage) int64 { return 0 }, then: func(a *account) error {
 			u := uses[tenant]
-			u.Disk = new(entropy.Amount(a.count.total()) * entropy.Unit)
+			limits := s.limits(tenant)
+			if limits.disk > 0 {
+				u.Disk = new(entropy.Amount(a.count.total()) * entropy.Unit)
+			}
+			if limits.storage > 0 {
+				u.Storage = new(entropy.Amount(a.count.produced()) * entropy.Unit)
+			}
 			uses[tenant] = u
 			return nil
 		}})
@@ -288,10 +276,10 @@ func (s Manager) Describe(ctx context.Context, uses map[string]entropy.TenantUse
 	return nil
 }
 
-// PolicyChanged discards the measurements of tenants that have just got a limit: their writes were not charged.
+// PolicyChanged discards the measurements of tenants whose limits changed: without a limit, writes are not charged.
 func (s Manager) PolicyChanged(before, after *entropy.Policy) {
 	for tenant, t := range after.Tenants {
-		if t.MaxDisk > 0 && before.Tenants[tenant].MaxDisk == 0 {
+		if old := before.Tenants[tenant]; t.MaxDisk != old.MaxDisk || t.MaxStorage != old.MaxStorage {
 			s.accounts.expire(tenant)
 		}
 	}

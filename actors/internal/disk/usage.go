@@ -18,22 +18,41 @@ type usage struct {
 	entropy.DiskUsage
 	content     map[string]int64 // sizes by hash
 	checkpoints map[entropy.JobID]int64
-	unused      []string // hashes of the uploads that nothing used when they were measured
+	specs       map[entropy.JobID]int64 // by job or array; only those that count
+	unused      map[string]bool         // hashes of the uploads that nothing uses
 }
 
+// produced returns the bytes that MaxStorage limits.
+func (c *usage) produced() int64 { return c.Artifacts + c.Output + c.Messages }
+
+// total returns the bytes that MaxDisk limits.
 func (c *usage) total() int64 {
-	return c.Inputs + c.Artifacts + c.Output + c.Checkpoints + c.Uploads
+	return c.produced() + c.Inputs + c.Checkpoints + c.Records + c.Uploads
 }
 
 // uncounted returns how much content of a size would add. A hash that was counted with a wrong,
 // smaller size is no way around the limit.
 func (c *usage) uncounted(hash string, size int64) int64 { return max(0, size-c.content[hash]) }
 
-// add counts content once, in the part that has it first.
+// add counts content once, in the part that has it first. An upload moves to the part that uses it.
 func (c *usage) add(part *int64, hash string, size int64) {
+	if c.unused[hash] {
+		delete(c.unused, hash)
+		c.Uploads -= c.content[hash]
+		*part += c.content[hash]
+	}
 	if n := c.uncounted(hash, size); n > 0 {
 		*part += n
 		c.content[hash] = size
+	}
+}
+
+func (c *usage) addUpload(hash string, size int64) {
+	_, known := c.content[hash]
+	unused := !known || c.unused[hash]
+	c.add(&c.Uploads, hash, size)
+	if unused {
+		c.unused[hash] = true
 	}
 }
 
@@ -44,30 +63,53 @@ func (c *usage) setCheckpoints(id entropy.JobID, size int64) {
 	}
 }
 
+// storedSize returns the size of content, or 0 if it is not stored. Without a store it returns stated.
+func (s *Service) storedSize(hash string, stated int64) int64 {
+	if s.cfg.Store == nil {
+		return stated
+	}
+	size, _ := s.cfg.Store.Size(hash)
+	return size
+}
+
 // inputSizes returns the sizes of a spec's stored inputs by hash. It does not trust those in the spec.
 func (s *Service) inputSizes(spec *entropy.JobSpec) map[string]int64 {
 	sizes := make(map[string]int64, len(spec.Inputs))
 	for _, hash := range s.cfg.InputHashes(spec) {
-		if size, ok := s.cfg.Store.Size(hash); ok {
+		if size := s.storedSize(hash, 0); size > 0 {
 			sizes[hash] = size
 		}
 	}
 	return sizes
 }
 
+// jobUsage is what one job or array stores.
+type jobUsage struct {
+	entropy.JobDiskUsage
+	spec     int64
+	hasFiles bool // of an array: any member has
+}
+
 // measurement is a count that is being made.
 type measurement struct {
 	s *Service
 	*usage
-	jobs map[entropy.JobID]*entropy.JobDiskUsage // an array counts as one
+	jobs map[entropy.JobID]*jobUsage // an array counts as one
 	live map[entropy.AssignmentID]bool
 }
 
 // measure reads what a tenant stores. It drops from staged the attempts that have ended.
 func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy.AssignmentID]map[string]int64) (*usage, error) {
-	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]int64{}},
-		map[entropy.JobID]*entropy.JobDiskUsage{}, map[entropy.AssignmentID]bool{}}
+	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]int64{}, specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
+		map[entropy.JobID]*jobUsage{}, map[entropy.AssignmentID]bool{}}
 	for j, err := range pages.Jobs(ctx, s.cfg.Jobs.Journal.Jobs, entropy.JobFilter{Tenant: tenant}) {
+		if err == nil && j.FilesDeletedAt == nil && (j.Attempt > 1 || j.Attempt == 1 && j.State != entropy.Succeeded) {
+			// A listing omits earlier attempts, and the artifacts of one that failed.
+			j, err = s.cfg.Jobs.Journal.Job(ctx, j.ID)
+			if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && j.TenantName() != tenant {
+				continue // pruned meanwhile
+			}
+		}
 		if err == nil {
 			err = m.job(j)
 		}
@@ -87,7 +129,7 @@ func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy
 			m.add(&m.Artifacts, hash, size)
 		}
 	}
-	if err == nil {
+	if err == nil && s.cfg.Store != nil {
 		err = m.uploads(tenant)
 	}
 	m.rank()
@@ -98,7 +140,7 @@ func (m *measurement) inputs(spec *entropy.JobSpec) (bytes int64) {
 	for _, hash := range m.s.cfg.InputHashes(spec) {
 		size, known := m.content[hash]
 		if !known {
-			size, _ = m.s.cfg.Store.Size(hash)
+			size = m.s.storedSize(hash, 0)
 			m.add(&m.Inputs, hash, size)
 		}
 		bytes += size
@@ -107,19 +149,28 @@ func (m *measurement) inputs(spec *entropy.JobSpec) (bytes int64) {
 }
 
 func (m *measurement) job(j *entropy.Job) error {
-	id := j.ID
-	if j.Spec.Array != nil {
-		id = j.Spec.Array.Of
+	id := jobOrArray(j.ID, &j.Spec)
+	sum := m.jobs[id]
+	if sum == nil {
+		sum = &jobUsage{JobDiskUsage: entropy.JobDiskUsage{ID: id, Name: j.Spec.Name, Finished: true}, spec: specSize(&j.Spec)}
+		m.jobs[id] = sum
+		m.Unpruned += sum.spec // until a member that has its files is found
 	}
-	sum := cmp.Or(m.jobs[id], &entropy.JobDiskUsage{ID: id, Name: j.Spec.Name, Finished: true})
-	first := sum.Bytes == 0
-	m.jobs[id], sum.Finished = sum, sum.Finished && j.State.Terminal()
-	if j.FilesDeletedAt == nil {
-		if bytes := m.inputs(&j.Spec); first { // the members of an array share them
-			sum.Bytes += bytes
+	sum.Finished = sum.Finished && j.State.Terminal()
+	if j.FilesDeletedAt != nil {
+		m.Unpruned += mailSize(j) + resultSize(j)
+	} else {
+		if inputs := m.inputs(&j.Spec); !sum.hasFiles { // the members of an array share them, and the spec
+			sum.hasFiles = true
+			sum.Bytes += inputs + sum.spec
+			m.Unpruned -= sum.spec
+			m.addSpec(&specCharge{id: id, record: sum.spec})
 		}
+		m.Messages += mailSize(j)
+		m.Records += resultSize(j)
+		sum.Bytes += mailSize(j) + resultSize(j)
 		for _, f := range j.AllArtifacts() {
-			size, _ := m.s.cfg.Store.Size(f.SHA256) // retention may have removed it
+			size := m.s.storedSize(f.SHA256, f.Size) // retention may have removed it
 			m.add(&m.Artifacts, f.SHA256, size)
 			sum.Bytes += size
 		}
@@ -132,7 +183,7 @@ func (m *measurement) job(j *entropy.Job) error {
 	output := m.s.outputSize(j)
 	m.Output += output
 	sum.Bytes += output
-	if j.Spec.Checkpoint == nil {
+	if j.Spec.Checkpoint == nil || m.s.cfg.Store == nil {
 		return nil
 	}
 	size, _, err := m.s.cfg.Store.WeighCheckpoints(j.ID)
@@ -150,8 +201,7 @@ func (m *measurement) uploads(tenant string) error {
 			used = append(used, hash)
 			continue
 		}
-		m.add(&m.Uploads, hash, size)
-		m.unused = append(m.unused, hash)
+		m.addUpload(hash, size)
 	}
 	return cmp.Or(err, m.s.cfg.Store.ForgetUploads(tenant, used))
 }
@@ -160,7 +210,7 @@ func (m *measurement) rank() {
 	all := []entropy.JobDiskUsage{}
 	for _, j := range m.jobs {
 		if j.Bytes > 0 {
-			all = append(all, *j)
+			all = append(all, j.JobDiskUsage)
 		}
 	}
 	slices.SortFunc(all, func(a, b entropy.JobDiskUsage) int {
@@ -179,7 +229,7 @@ func (s *Service) measured(ctx context.Context, tenant string, f func(*account) 
 	if err := entropy.ValidateID("tenant", tenant); err != nil {
 		return err
 	}
-	if s.limit(tenant) == 0 {
+	if s.limits(tenant).none() {
 		count, err := s.measure(ctx, tenant, nil)
 		if err != nil {
 			return err
@@ -204,7 +254,7 @@ func (s *Service) DiskUsage(ctx context.Context, tenant string) (u entropy.DiskU
 	tenant = callerTenant(ctx, tenant)
 	err = s.measured(ctx, tenant, func(a *account) error {
 		u = a.count.DiskUsage
-		u.Tenant, u.Limit, u.Total = tenant, s.limit(tenant), a.count.total()
+		u.Tenant, u.Limit, u.Total = tenant, s.limits(tenant).disk, a.count.total()
 		return nil
 	})
 	return u, err
@@ -219,7 +269,7 @@ func (s Manager) UsedContent(ctx context.Context, tenant string) (map[string]int
 	if err != nil {
 		return nil, err
 	}
-	for _, hash := range count.unused { // an upload is counted before it has arrived
+	for hash := range count.unused { // an upload is counted before it has arrived
 		delete(count.content, hash)
 	}
 	return count.content, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
@@ -22,7 +23,7 @@ type Config struct {
 	Operations *operation.Log
 	Bell       *bell.Bell
 	Events     func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
-	Fits       func(ctx context.Context, to entropy.JobID) error // refuses a message that exceeds a quota
+	Disk       disk.Manager
 	Unfinished func(id entropy.JobID) (children, descendants int)
 }
 
@@ -85,7 +86,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if err == nil && len(m.Key) > entropy.MaxMailKey {
 		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), entropy.MaxMailKey)
 	}
-	if err := cmp.Or(err, s.cfg.Operations.Writable(), s.cfg.Fits(ctx, to)); err != nil {
+	if err := cmp.Or(err, s.cfg.Operations.Writable()); err != nil {
 		return entropy.Sent{}, err
 	}
 	who := entropy.PrincipalFrom(ctx)
@@ -96,7 +97,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if m.Key != "" {
 		put.Key = string(operation.DerivedID("mail", put.Principal, m.Key))
 	}
-	v, err := s.askMailbox(ctx, to, put)
+	v, err := s.put(ctx, to, put)
 	if err != nil {
 		return entropy.Sent{}, err
 	}
@@ -110,6 +111,31 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 			m.Key, repeated.Number, to)
 	}
 	return entropy.Sent{Number: repeated.Number}, err
+}
+
+// put charges a message and stores it. A repeat needs no space.
+func (s *Service) put(ctx context.Context, to entropy.JobID, m entropy.PutMail) (any, error) {
+	done, refused := s.cfg.Disk.ChargeMessage(ctx, to, len(m.Body))
+	if refused != nil {
+		v, err := s.askMailbox(ctx, to, entropy.PutMail{Key: m.Key})
+		if _, repeated := v.(job.Repeated); repeated {
+			return v, nil
+		}
+		return nil, cmp.Or(err, refused)
+	}
+	v, err := s.askMailbox(ctx, to, m)
+	done(mayBeStored(ctx, v, err))
+	return v, err
+}
+
+// mayBeStored reports whether a mailbox's answer means a new event. If the caller gave up waiting,
+// the event may still be written.
+func mayBeStored(ctx context.Context, answer any, err error) bool {
+	if err != nil {
+		return ctx.Err() != nil
+	}
+	out, ok := answer.(*job.Outcome)
+	return ok && !out.Decision.Repeat
 }
 
 // sameJSON compares compact JSON, of which the journal escapes some characters.
@@ -176,7 +202,16 @@ func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r 
 	if err := cmp.Or(denied, invalid); err != nil {
 		return err
 	}
-	_, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body})
+	done, refused := s.cfg.Disk.ChargeReply(ctx, id, len(body))
+	if refused != nil {
+		v, err := s.askMailbox(ctx, id, job.FindReply{Number: number})
+		if err != nil || len(v.(*job.FoundMail).Versions) == 0 {
+			return cmp.Or(err, refused)
+		}
+		return v.(*job.FoundMail).Job.CheckAttempt(attempt) // a repeat needs no space
+	}
+	v, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body})
+	done(mayBeStored(ctx, v, err))
 	return err
 }
 

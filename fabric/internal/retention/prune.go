@@ -152,6 +152,7 @@ func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r entrop
 		return r, err
 	}
 	if !dry {
+		defer k.system.Removed(nil) // files go before and after their jobs, also in a prune that fails
 		k.mu.Lock()
 		k.last.Applied = k.last.Applied.with(keep, now)
 		k.mu.Unlock()

@@ -2,6 +2,8 @@ package fleetcmd
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,8 +13,8 @@ import (
 )
 
 const filesLong = `See and free the disk space that your tenant uses on the control plane: the inputs,
-artifacts, output and checkpoints of its jobs. An operator can limit it with
-entropy tenant set NAME --max-disk SIZE.`
+artifacts, output, checkpoints, messages and records of its jobs.
+An operator can limit it with entropy tenant set NAME --max-disk SIZE.`
 
 func filesCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "files", Short: "Show disk usage and delete the files of finished jobs", Long: filesLong},
@@ -40,9 +42,14 @@ func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 	t.Row("Artifacts", human.Size(u.Artifacts))
 	t.Row("Output", human.Size(u.Output))
 	t.Row("Checkpoints", human.Size(u.Checkpoints))
+	t.Row("Messages", human.Size(u.Messages))
+	t.Row("Job records", human.Size(u.Records))
 	t.Row("Unused uploads", human.Size(u.Uploads))
+	if u.Unpruned > 0 {
+		t.Row("Awaiting prune", human.Size(u.Unpruned)+" (not in the total)")
+	}
 	if u.Uploads > 0 {
-		defer a.Notef("to delete the unused uploads: entropy files rm --unused")
+		defer a.Notef("to delete the unused uploads: entropy files rm --unused --tenant %s", u.Tenant)
 	}
 	if err := t.Write(a.Stdout); err != nil || len(u.Largest) == 0 {
 		return err
@@ -59,9 +66,10 @@ func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 	return t.Write(a.Stdout)
 }
 
-const filesRemoveLong = `Delete the inputs, artifacts, output and checkpoints of finished jobs and arrays. This
-cannot be undone. The jobs stay in the list, but a retry is refused once its inputs have left
-the disk. A file that another job also uses is kept for that job.`
+const filesRemoveLong = `Delete the inputs, artifacts, output, checkpoints and messages of finished jobs and arrays.
+This cannot be undone. The jobs stay in the list, but a retry is refused once its inputs have left
+the disk. A file that another job also uses is kept for that job. Messages and job records
+leave the quota at once, and the journal when the job is pruned.`
 
 func filesRemoveCommand(a *cli.App) *cobra.Command {
 	var unused bool
@@ -96,6 +104,7 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 // deleteFiles deletes the files of jobs in order, and stops at the first that is refused.
 func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID) error {
 	var all entropy.DeletedFiles
+	before, unmeasured := usageOfOwners(ctx, service, ids)
 	for i, id := range ids {
 		deleted, err := service.DeleteFiles(ctx, id)
 		if err != nil {
@@ -106,5 +115,47 @@ func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entr
 		}
 		all.Jobs += deleted.Jobs
 	}
+	if unmeasured == nil {
+		unmeasured = noteFreed(ctx, a, service, before)
+	}
+	if unmeasured != nil {
+		a.Notef("cannot measure the freed space: %v", unmeasured)
+	}
 	return a.One(all, func() error { return a.Printf("jobs whose files were deleted: %d\n", all.Jobs) })
+}
+
+// usageOfOwners measures the tenants that own some jobs.
+func usageOfOwners(ctx context.Context, service cli.Client, ids []entropy.JobID) (map[string]entropy.DiskUsage, error) {
+	usage := make(map[string]entropy.DiskUsage)
+	for _, id := range ids {
+		j, err := service.Job(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if _, known := usage[j.TenantName()]; !known {
+			if usage[j.TenantName()], err = service.DiskUsage(ctx, j.TenantName()); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return usage, nil
+}
+
+// noteFreed reports how the usage of tenants has changed. Jobs share files, so their own sizes do not tell.
+func noteFreed(ctx context.Context, a *cli.App, service cli.Client, before map[string]entropy.DiskUsage) error {
+	for _, tenant := range slices.Sorted(maps.Keys(before)) {
+		now, err := service.DiskUsage(ctx, tenant)
+		if err != nil {
+			return err
+		}
+		if freed := before[tenant].Total - now.Total; freed > 0 {
+			a.Notef("freed %s; tenant %s now uses %s", human.Size(freed), tenant, human.Size(now.Total))
+		} else {
+			a.Notef("no space was freed: tenant %s uses %s for other jobs, schedules and uploads", tenant, human.Size(now.Total))
+		}
+		if kept := now.Unpruned - before[tenant].Unpruned; kept > 0 {
+			a.Notef("the journal holds %s of messages and job records until the jobs are pruned", human.Size(kept))
+		}
+	}
+	return nil
 }

@@ -122,7 +122,7 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	s.IntVar(&queued, "max-queued", 0, "reject new jobs while `N` of its jobs are waiting; 0 means no limit")
 	s.StringVar(&gpus, "max-gpus", "0", "let its jobs use at most `N` GPUs at once; 0 means no limit")
 	s.StringVar(&hours, "gpu-hours", "0", "allow `N` GPU hours per week (Monday to Sunday, UTC), after which its GPU jobs wait; 0 means no limit")
-	s.StringVar(&storage, "max-storage", "0", "reject new jobs once its artifacts and output exceed this `SIZE`, as in 500G; 0 means no limit")
+	s.StringVar(&storage, "max-storage", "0", "refuse new jobs and messages once artifacts, output and messages reach this `SIZE`, as in 500G; 0 means no limit")
 	s.StringVar(&disk, "max-disk", "0", "refuse writes once everything that it stores would exceed this `SIZE`, as in 500G; 0 means no limit")
 	s.IntVar(&slots, "max-slots", 0, "let its jobs hold at most `N` slots, counting each node of a multi-node job; 0 means no limit")
 	s.IntVar(&priority, "max-priority", entropy.MaxPriority, "reject its jobs above priority `N`; the highest priority means no limit")

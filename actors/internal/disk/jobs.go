@@ -1,0 +1,152 @@
+package disk
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	// freeRecord is how many bytes of a spec, and of a result, do not count. Ordinary jobs stay
+	// below it, so that a tenant's history does not use up its quota.
+	freeRecord = 4 << 10
+	// messageOverhead is charged for the event that holds a message, so that small ones count too.
+	messageOverhead = 256
+)
+
+func specSize(spec *entropy.JobSpec) int64 {
+	text, _ := json.Marshal(spec) // a spec that does not encode is never stored
+	return max(0, int64(len(text))-freeRecord)
+}
+
+func resultSize(j *entropy.Job) int64 { return max(0, int64(len(j.Result))-freeRecord) }
+
+func mailSize(j *entropy.Job) int64 { return j.Mail().Stored + int64(j.Mail().Last)*messageOverhead }
+
+// jobOrArray returns the ID under which a job is counted.
+func jobOrArray(id entropy.JobID, spec *entropy.JobSpec) entropy.JobID {
+	if spec.Array != nil {
+		return spec.Array.Of
+	}
+	return id
+}
+
+func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }
+
+// specCharge is the space that a new job, array or schedule takes.
+type specCharge struct {
+	id     entropy.JobID
+	record int64
+	inputs map[string]int64 // sizes by hash
+}
+
+func (c *usage) addSpec(x *specCharge) {
+	if n := x.record - c.specs[x.id]; n > 0 {
+		c.Records += n
+		c.specs[x.id] = x.record
+	}
+	for hash, size := range x.inputs {
+		c.add(&c.Inputs, hash, size)
+	}
+}
+
+// write returns the charge as a write. A job that runs also needs space left for its results.
+func (x *specCharge) write(runs bool, then func(*account)) write {
+	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0,
+		needs: func(c *usage) int64 {
+			n := max(0, x.record-c.specs[x.id])
+			for hash, size := range x.inputs {
+				n += c.uncounted(hash, size)
+			}
+			return n
+		},
+		then: func(a *account) error { then(a); return nil }}
+}
+
+// ChargeJob charges the spec and the inputs of a new job, once for all members of an array. Call
+// done when the job is recorded or refused, whatever the error.
+func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec) (done func(), err error) {
+	done = func() {}
+	if s.limits(tenantOf(spec)).none() {
+		return done, nil
+	}
+	x := &specCharge{id: jobOrArray(id, spec), record: specSize(spec), inputs: s.inputSizes(spec)}
+	err = s.charge(ctx, tenantOf(spec), x.write(true, func(a *account) {
+		a.count.addSpec(x)
+		a.admitted[x] = true
+		done = func() {
+			a.Lock()
+			defer a.Unlock()
+			delete(a.admitted, x)
+		}
+	}))
+	return done, err
+}
+
+// CheckJob returns the error that ChargeJob would return, and charges nothing. Inputs that are not
+// uploaded yet count with the size that the spec states.
+func (s Manager) CheckJob(ctx context.Context, spec *entropy.JobSpec) error {
+	if s.limits(tenantOf(spec)).none() {
+		return nil
+	}
+	x := &specCharge{record: specSize(spec), inputs: s.inputSizes(spec)}
+	for _, in := range spec.Inputs {
+		key := cmp.Or(in.SHA256, in.Path)
+		x.inputs[key] = cmp.Or(x.inputs[key], in.Size)
+	}
+	for _, t := range spec.Trees() {
+		key := cmp.Or(t.SHA256, t.Path)
+		x.inputs[key] = cmp.Or(x.inputs[key], t.Size)
+	}
+	return s.charge(ctx, tenantOf(spec), x.write(true, func(*account) {}))
+}
+
+// ChargeInputs charges only the inputs of a spec, as for a schedule. With runs, it also refuses
+// the spec if the tenant has no space left.
+func (s Manager) ChargeInputs(ctx context.Context, spec *entropy.JobSpec, runs bool) error {
+	if s.limits(tenantOf(spec)).none() {
+		return nil
+	}
+	x := &specCharge{inputs: s.inputSizes(spec)}
+	return s.charge(ctx, tenantOf(spec), x.write(runs, func(a *account) { a.count.addSpec(x) }))
+}
+
+// ChargeMessage charges a message to the tenant of the job that receives it. Unless it fails, call
+// done with false if the message was certainly not stored, and otherwise with true.
+func (s Manager) ChargeMessage(ctx context.Context, to entropy.JobID, size int) (done func(stored bool), err error) {
+	return s.chargeMail(ctx, to, int64(size)+messageOverhead, write{what: "the message", newWork: true})
+}
+
+// ChargeReply is like ChargeMessage, for a job's reply.
+func (s Manager) ChargeReply(ctx context.Context, id entropy.JobID, size int) (done func(stored bool), err error) {
+	return s.chargeMail(ctx, id, int64(size), write{what: "the reply"})
+}
+
+func (s *Service) chargeMail(ctx context.Context, id entropy.JobID, size int64, w write) (done func(stored bool), err error) {
+	done = func(bool) {}
+	w.journaled, w.needs = true, func(*usage) int64 { return size }
+	w.then = func(a *account) error {
+		a.count.Messages += size
+		a.sending += size
+		done = func(stored bool) {
+			a.Lock()
+			defer a.Unlock()
+			if a.sending -= size; !stored && a.count != nil {
+				a.count.Messages -= size
+			}
+		}
+		return nil
+	}
+	err = s.chargeOwner(ctx, id, w)
+	return done, err
+}
+
+// JobChanged counts a committed result. A result is never refused: its job has already run.
+// JobChanged does not block.
+func (s Manager) JobChanged(before, j *entropy.Job) {
+	if n := resultSize(j); n > 0 && (before == nil || len(before.Result) == 0) && !s.limits(j.TenantName()).none() {
+		s.accounts.account(j.TenantName()).results.Add(n)
+	}
+}

@@ -1,0 +1,106 @@
+package actors_test
+
+import (
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+)
+
+func (noUploads) Trash([]string) error                    { return nil }
+func (noUploads) RemoveLogs([]entropy.AssignmentID) error { return nil }
+
+// inLimitedLab runs a test in which the tenant ann may store 10,000 bytes.
+func inLimitedLab(t *testing.T, test func(*lab)) {
+	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Disk = noUploads{} } }, func(l *lab) {
+		l.limit("ann", entropy.TenantPolicy{MaxDisk: 10_000 * entropy.Unit})
+		test(l)
+	})
+}
+
+// wantStored checks ann's running count, and the measurement after a restart.
+func (l *lab) wantStored(least, most entropy.Amount) {
+	l.t.Helper()
+	counted := *l.use("ann").Disk / entropy.Unit
+	l.crash()
+	if measured := *l.use("ann").Disk / entropy.Unit; min(counted, measured) < least || max(counted, measured) > most {
+		l.t.Fatalf("counted %d bytes and measured %d, want %d to %d", counted, measured, least, most)
+	}
+}
+
+func jsonOfSize(n int) string { return `"` + strings.Repeat("x", n-2) + `"` }
+
+func TestStorageCountsMessages(t *testing.T) {
+	inLimitedLab(t, func(l *lab) {
+		id, body := l.submit(entropy.JobSpec{Command: []string{"true"}, Tenant: "ann", Actor: true}), jsonOfSize(3000-256)
+		repeat := func() {
+			if n, err := l.send(id, body, "key"); n != 1 || err != nil {
+				l.t.Fatalf("message %d, %v", n, err)
+			}
+		}
+		repeat()
+		repeat()
+		l.wantStored(3000, 3000)
+		var senders sync.WaitGroup
+		for range 8 {
+			senders.Go(func() { l.send(id, body, "") })
+		}
+		senders.Wait()
+		repeat()
+		_, err := l.send(id, body, "another")
+		l.wantCode(err, entropy.CodeTooLarge)
+		l.wantStored(9000, 9000)
+
+		l.cancel(id)
+		if _, err := l.sys.DeleteFiles(l.t.Context(), id); err != nil {
+			l.t.Fatal(err)
+		}
+		l.wantStored(0, 0)
+		_, err = l.sys.Receive(l.t.Context(), entropy.MailQuery{JobID: id})
+		l.wantCode(err, entropy.CodeConflict)
+	})
+}
+
+func TestStorageCountsReplies(t *testing.T) {
+	inLimitedLab(t, func(l *lab) {
+		id := l.submit(entropy.JobSpec{Command: []string{"true"}, Tenant: "ann", Actor: true})
+		h := l.actorWorker(1).run()
+		ctx := entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RoleJob, Name: string(id), Token: string(h.AssignmentID)})
+		reply := entropy.MailReply{Body: []byte(jsonOfSize(6000))}
+		for range 2 {
+			l.send(id, "1", "")
+			if err := l.sys.Reply(ctx, id, 1, reply); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+		l.wantCode(l.sys.Reply(ctx, id, 2, reply), entropy.CodeTooLarge)
+		l.wantStored(6514, 6514)
+	})
+}
+
+func TestStorageCountsRecords(t *testing.T) {
+	inLimitedLab(t, func(l *lab) {
+		large := func(id string, array *entropy.ArraySpec) entropy.Submission {
+			sub := ofAnn(id)
+			sub.Array, sub.Spec.Env = array, map[string]string{"A": jsonOfSize(4096 + 4000)}
+			return sub
+		}
+		for range 2 {
+			if err := l.offer(large("many", &entropy.ArraySpec{Last: 9})); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+		l.wantStored(4000, 4300)
+		l.wantCode(l.offer(large("a", nil), large("b", nil)), entropy.CodeTooLarge)
+		l.wantStored(8000, 8600)
+		w := l.worker("w1")
+		h := w.run()
+		c := entropy.Completion{JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: entropy.OutcomeSucceeded, Result: []byte(jsonOfSize(4096 + 5000))}
+		if _, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{c}}); err != nil {
+			l.t.Fatal(err)
+		}
+		l.wantStored(13_000, 13_600)
+	})
+}
