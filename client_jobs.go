@@ -13,6 +13,16 @@ import (
 // Submit implements [Service]. A submission without ID and key is given an ID
 // here, so that the request may be repeated without making a second job.
 func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult, error) {
+	return c.submit(ctx, subs, nil)
+}
+
+// CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused.
+// Inputs need not be uploaded. A control plane of an earlier release refuses it with CodeInvalid.
+func (c *Client) CheckSubmit(ctx context.Context, subs []Submission) ([]SubmitResult, error) {
+	return c.submit(ctx, subs, url.Values{"dry_run": {"1"}})
+}
+
+func (c *Client) submit(ctx context.Context, subs []Submission, query url.Values) ([]SubmitResult, error) {
 	bodies := make([]json.RawMessage, len(subs))
 	for i, s := range subs {
 		if s.ID == "" && s.IdempotencyKey == "" {
@@ -32,8 +42,8 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 	}
 	for _, part := range parts {
 		var reply SubmitResults
-		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", header: c.parentHeader(ctx),
-			body: map[string]any{"jobs": part}, out: &reply, mutates: true, repeatable: true})
+		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", query: query, header: c.parentHeader(ctx),
+			body: map[string]any{"jobs": part}, out: &reply, mutates: query == nil, repeatable: true})
 		if err == nil && len(reply.Results) != len(part) {
 			err = c.miscount(len(part), len(reply.Results))
 		}

@@ -50,6 +50,9 @@ func (s *System) Release(ctx context.Context, id entropy.JobID, op entropy.Opera
 
 // Prioritize implements entropy.Service.
 func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int, op entropy.Operation) (*entropy.Job, error) {
+	if err := s.gate.MayPrioritize(ctx, priority); err != nil {
+		return nil, err
+	}
 	return s.operate(ctx, newJobOperation(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
@@ -90,6 +93,11 @@ func (s *System) operate(ctx context.Context, o *jobOperation) (*entropy.Job, er
 func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkReply, error) {
 	if err := r.Validate(); err != nil {
 		return entropy.BulkReply{}, err
+	}
+	if r.Verb == entropy.VerbPrioritize {
+		if err := s.gate.MayPrioritize(ctx, r.Priority); err != nil {
+			return entropy.BulkReply{}, err
+		}
 	}
 	if r.DryRun {
 		return s.countMatches(ctx, &r)
@@ -156,6 +164,11 @@ func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (repl
 			reply.Matched += int64(a.Unmade())
 		}
 		return reply, err
+	}
+	for i := 0; i < len(r.IDs) && r.Verb == entropy.VerbRetry; i++ {
+		if err := s.checkRetry(ctx, r, r.IDs[i]); err != nil {
+			reply.Items = append(reply.Items, entropy.BulkItem{ID: r.IDs[i], Error: entropy.AsError(err)})
+		}
 	}
 	at, err := s.jobs.Standings(ctx, r.IDs)
 	reply.Matched = int64(len(at))

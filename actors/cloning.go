@@ -4,21 +4,27 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"reflect"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/internal/results"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // cloning makes new jobs of old ones, as one group: first it gathers which, and
 // only then, when it is known what stands for each, it makes them.
 type cloning struct {
 	s         *System
-	principal string
+	request   *admission.Request
+	tickets   admission.Tickets
+	principal string // of the operation
 	op        entropy.Operation
 	resume    bool                  // the new jobs inherit the checkpoints of the old
 	changes   *entropy.RetryChanges // of the jobs that were named; nil means none
@@ -30,6 +36,7 @@ type cloning struct {
 type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
+	whole   *entropy.Job // stands for the array
 	members []jobdir.Member
 	rerun   bool // the array succeeded and is no retry, so the new one replaces nothing
 	changes *entropy.RetryChanges
@@ -43,13 +50,18 @@ func (u *unit) id() entropy.JobID {
 	return u.job.ID
 }
 
-func (s *System) newCloning(ctx context.Context, op entropy.Operation) *cloning {
-	return &cloning{s: s, principal: entropy.PrincipalFrom(ctx).String(), op: op, to: make(map[entropy.JobID]entropy.JobID)}
+func (s *System) newCloning(ctx context.Context, op entropy.Operation, dryRun bool) (*cloning, error) {
+	r, err := s.gate.Begin(ctx, dryRun)
+	return &cloning{s: s, request: r, tickets: make(admission.Tickets), principal: entropy.PrincipalFrom(ctx).String(), op: op,
+		to: make(map[entropy.JobID]entropy.JobID)}, err
 }
 
 // newID returns the ID of what is made of an old job: a repeat of the operation
 // makes the same.
 func (c *cloning) newID(old entropy.JobID) entropy.JobID {
+	if id := c.to[old]; id != "" {
+		return id
+	}
 	if c.op.ID == "" {
 		return entropy.JobID(entropy.NewID())
 	}
@@ -97,7 +109,7 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	if err != nil {
 		return err
 	}
-	c.units = append(c.units, unit{array: a, members: members, rerun: states == nil && whole.OriginalArray() == id, changes: c.changes})
+	c.units = append(c.units, unit{array: a, whole: whole, members: members, rerun: states == nil && whole.OriginalArray() == id, changes: c.changes})
 	c.to[id] = c.newID(id)
 	for _, m := range members {
 		c.to[m.Original.ID] = entropy.MemberID(c.to[id], m.Index)
@@ -128,13 +140,7 @@ func (c *cloning) accept(ctx context.Context) error {
 	if c.resume && !inherits(g) {
 		return checkpoints.CannotResume(c.units[0].id(), "has no checkpoint")
 	}
-	inputs := c.s.content.NewChecker()
-	for i := range g.Jobs {
-		if err := inputs.Check(ctx, &g.Jobs[i].Spec); err != nil {
-			return err
-		}
-	}
-	_, err = c.s.acceptGroup(ctx, g, nil)
+	_, err = c.s.acceptGroup(ctx, c.request, g, c.tickets, nil)
 	return err
 }
 
@@ -216,7 +222,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		if err != nil {
 			return err
 		}
-		j, err := c.groupJob(u, u.job, after, nil)
+		j, err := c.groupJob(ctx, u, u.job, after, nil)
 		if err != nil {
 			return err
 		}
@@ -225,7 +231,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	old, id := u.array, c.to[u.array.ID]
 	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))),
 		Spec: old.Spec, Count: len(u.members), First: old.FirstOfRest(), MaxRunning: old.MaxRunning,
-		Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
+		CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
 		next.First, next.Last = u.members[0].Index, u.members[n-1].Index
 		last := &newest(u.members).Current.Spec // it has the changes of earlier retries
@@ -239,30 +245,44 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	if u.rerun {
 		unlabelRetry(&next.Spec)
 	}
-	u.changes.Apply(&next.Spec)
 	if next.Spec.After, err = c.dependencies(ctx, u, old.Spec.After); err != nil {
+		return err
+	}
+	if c.tickets[id], err = c.admitArray(ctx, u, &next.Spec); err != nil {
 		return err
 	}
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
-		if jobs[i], err = c.groupJob(u, m.Current, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.Index, MaxRunning: old.MaxRunning}); err != nil {
+		member := &entropy.ArrayMember{Of: id, Index: m.Index, MaxRunning: old.MaxRunning}
+		if jobs[i], err = c.groupJob(ctx, u, m.Current, next.Spec.After, member); err != nil {
 			return err
 		}
 	}
 	return g.AddArray(next, jobs)
 }
 
-func (c *cloning) groupJob(u *unit, old *entropy.Job, after []entropy.Dependency, member *entropy.ArrayMember) (entropy.GroupJob, error) {
+// admitArray admits the spec that the members of a new array share. If an earlier retry has changed
+// the code, the array belongs to the owner of that retry.
+func (c *cloning) admitArray(ctx context.Context, u *unit, spec *entropy.JobSpec) (*admission.Ticket, error) {
+	x := admission.Retry{Old: u.whole, Array: u.whole, Changes: u.changes, Spec: spec}
+	inherited := !reflect.DeepEqual(spec.Project, u.whole.Spec.Project) || !reflect.DeepEqual(spec.Setup, u.whole.Spec.Setup)
+	if inherited {
+		x.Old = newest(u.members).Current
+	}
+	return c.request.AdmitRetry(ctx, x)
+}
+
+func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, after []entropy.Dependency, member *entropy.ArrayMember) (entropy.GroupJob, error) {
 	spec := retried(old)
 	spec.After, spec.Array = after, member
 	if u.rerun {
 		unlabelRetry(&spec)
 	}
-	if u.changes.Apply(&spec); u.changes != nil {
-		if err := spec.Validate(); err != nil {
-			return entropy.GroupJob{}, err
-		}
+	ticket, err := c.request.AdmitRetry(ctx, admission.Retry{Old: old, Array: u.whole, Changes: u.changes, Spec: &spec})
+	if err != nil {
+		return entropy.GroupJob{}, err
 	}
+	c.tickets[c.to[old.ID]] = ticket
 	hash, err := spec.SpecHash()
 	j := entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}
 	if c.resume {
@@ -337,8 +357,15 @@ func (s *System) resume(ctx context.Context, id entropy.JobID, op entropy.Operat
 
 // clone runs a finished job again, or the members of an array that did not succeed, or all if all did.
 func (s *System) clone(ctx context.Context, old *entropy.Job, op entropy.Operation, resume bool) (_ *entropy.Job, err error) {
-	c := s.newCloning(ctx, op)
-	c.resume = resume
+	c, err := s.newCloning(ctx, op, false)
+	if err != nil {
+		return nil, err
+	}
+	if c.resume = resume; op.ID != "" {
+		if made, err := c.findRepeat(ctx, old); made != nil || err != nil {
+			return made, err
+		}
+	}
 	if old.Array != nil {
 		err = c.addArray(ctx, old.ID)
 	} else {
@@ -351,6 +378,41 @@ func (s *System) clone(ctx context.Context, old *entropy.Job, op entropy.Operati
 		return nil, err
 	}
 	return s.jobs.Find(ctx, c.to[old.ID])
+}
+
+// findRepeat returns the retry that the operation has already made of a job. Otherwise it chooses the ID.
+func (c *cloning) findRepeat(ctx context.Context, old *entropy.Job) (*entropy.Job, error) {
+	id := c.newID(old.ID)
+	if old.Array == nil && !c.resume { // earlier releases derived this ID
+		id = operation.DerivedID("retry", c.principal, c.op.ID)
+	}
+	made, err := c.s.jobs.Find(ctx, id)
+	if err == nil && made.Spec.RetryOf == old.ID && rights.Newer(old, made) { // it retries a pruned job that had the same ID
+		id = operation.DerivedID(string(id), strconv.FormatUint(old.Number, 10))
+		made, err = c.s.jobs.Find(ctx, id)
+	}
+	if c.to[old.ID] = id; entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && made.Spec.RetryOf != old.ID {
+		return nil, nil
+	}
+	return made, err
+}
+
+// checkRetry is the dry run of a retry of one job or array. An unfinished one is a conflict, but
+// only if nothing else would refuse it.
+func (s *System) checkRetry(ctx context.Context, r *entropy.BulkRequest, id entropy.JobID) error {
+	old, err := s.jobs.Find(ctx, id)
+	if err != nil {
+		return err
+	}
+	c, err := s.newCloning(ctx, entropy.Operation{}, true)
+	if err != nil {
+		return err
+	}
+	if old.State.Terminal() {
+		return c.retry(ctx, r, []entropy.JobID{id})
+	}
+	c.units, c.to[id] = []unit{{job: old, changes: r.Changes}}, c.newID(id)
+	return cmp.Or(c.accept(ctx), notEnded(old))
 }
 
 // inheritance returns the checkpoints of old as a job that resumes it lists them.

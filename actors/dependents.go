@@ -10,20 +10,11 @@ import (
 // because one of them did, directly or through others. The new ones wait for each
 // other as the old did. All are accepted, or none.
 func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (entropy.BulkReply, error) {
-	c := s.newCloning(ctx, r.Operation)
-	c.resume, c.changes = r.Resume, r.Changes
-	for _, id := range r.IDs {
-		if err := c.root(ctx, id, r.Dependents); err != nil {
-			return entropy.BulkReply{}, err
-		}
+	c, err := s.newCloning(ctx, r.Operation, false)
+	if err == nil {
+		err = c.retry(ctx, r, r.IDs)
 	}
-	c.changes = nil                                     // dependents stay as they were
-	for i := 0; i < len(c.units) && r.Dependents; i++ { // it grows as it goes: breadth first
-		if err := c.addDependents(ctx, c.units[i]); err != nil {
-			return entropy.BulkReply{}, err
-		}
-	}
-	if err := c.accept(ctx); err != nil {
+	if err != nil {
 		return entropy.BulkReply{}, err
 	}
 	reply := entropy.BulkReply{Matched: int64(len(c.units)), Items: make([]entropy.BulkItem, len(c.units))}
@@ -32,6 +23,23 @@ func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (e
 		reply.Items[i] = entropy.BulkItem{ID: old, New: c.to[old]}
 	}
 	return reply, nil
+}
+
+// retry gathers some jobs and, if the request asks for them, their dependents, and accepts them all.
+func (c *cloning) retry(ctx context.Context, r *entropy.BulkRequest, ids []entropy.JobID) error {
+	c.resume, c.changes = r.Resume, r.Changes
+	for _, id := range ids {
+		if err := c.root(ctx, id, r.Dependents); err != nil {
+			return err
+		}
+	}
+	c.changes = nil                                     // dependents stay as they were
+	for i := 0; i < len(c.units) && r.Dependents; i++ { // it grows as it goes: breadth first
+		if err := c.addDependents(ctx, c.units[i]); err != nil {
+			return err
+		}
+	}
+	return c.accept(ctx)
 }
 
 // root adds a job or an array that somebody named.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 )
 
 // feedBelow is how few members of a large array must wait before the feeder makes more.
@@ -61,13 +62,13 @@ func (r *lazyArrays) jobChanged(before, j *entropy.Job) bool {
 	if known == nil {
 		return false
 	}
-	if waits(j) {
+	if admission.Waits(j) {
 		known.scheduled = j.State == entropy.Scheduled
 	}
 	switch {
-	case waits(before) == waits(j):
+	case admission.Waits(before) == admission.Waits(j):
 		return false
-	case waits(j):
+	case admission.Waits(j):
 		known.waiting++
 		return false
 	}
@@ -98,14 +99,14 @@ func (s *System) loadLazyArrays(ctx context.Context) error {
 		s.lazyArrays.arrays[a.ID] = &lazyArray{array: a, scheduled: n[entropy.Scheduled] > 0,
 			waiting: int(n[entropy.Scheduled] + n[entropy.Pending] + n[entropy.Lost] + n[entropy.Retrying])}
 		s.graph.array(a.ID, a.Unmade())
-		s.quotas.arrayChanged(nil, a)
+		s.gate.Queued.ArrayChanged(nil, a)
 	}
 	return err
 }
 
 // followArray follows a committed change of an array, and reports whether the feeder should look.
 func (s *System) followArray(t *graphNews, before, a *entropy.Array) bool {
-	s.quotas.arrayChanged(before, a)
+	s.gate.Queued.ArrayChanged(before, a)
 	switch {
 	case before == nil:
 		s.graph.array(a.ID, a.Count)
@@ -164,7 +165,7 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	if err != nil {
 		return err
 	}
-	a := f.s.newAcceptance(&entropy.Group{Jobs: members, Lineage: array.Lineage}, nil, array.Principal)
+	a := f.s.newAcceptance(&entropy.Group{Jobs: members}, nil, admission.Tickets{array.ID: admission.OfArray(array)})
 	switch err := a.lookAtJobs(ctx); {
 	case entropy.ErrorCode(err) == entropy.CodeConflict: // an older job has the ID of a member
 		return f.operateOnUnmade(ctx, &jobOperation{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 )
 
@@ -14,33 +15,29 @@ import (
 // the journal in one append. The jobs' actors are not asked: a job that is new has
 // none, and one that is made at the same moment elsewhere is a conflict in the
 // journal, after which this looks again.
-func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+func (s *System) submitGroup(ctx context.Context, r *admission.Request, subs []admission.Submission) ([]entropy.SubmitResult, error) {
 	own := make([]entropy.Submission, len(subs))
 	keys := make([]string, len(subs))
-	inputs, standIns := s.content.NewChecker(), make(map[entropy.JobID][]entropy.Dependency)
+	tickets, standIns := make(admission.Tickets, len(subs)), make(map[entropy.JobID][]entropy.Dependency)
 	for i := range subs {
-		id, _, err := s.submissionID(&subs[i], by.scope)
+		id, _, err := s.submissionID(&subs[i].Submission, r.Scope())
 		if err != nil {
 			return nil, err
 		}
-		if err := s.admissible(ctx, &subs[i].Spec); err != nil {
-			return nil, err
-		}
-		if err := inputs.Check(ctx, &subs[i].Spec); err != nil {
-			return nil, err
-		}
-		own[i], keys[i] = subs[i], subs[i].IdempotencyKey
+		own[i], keys[i], tickets[id] = subs[i].Submission, subs[i].IdempotencyKey, subs[i].Ticket
 		own[i].ID, own[i].Spec = id, cloneSpec(&subs[i].Spec)
 		if err := s.jobs.FollowDependencies(ctx, &own[i], standIns); err != nil {
 			return nil, err
 		}
 	}
-	g, err := entropy.NewGroup(own, by.principal, s.cfg.Now())
+	g, err := entropy.NewGroup(own, r.Owner(), s.cfg.Now()) // it names the submission that is invalid
+	for i := range subs {
+		err = cmp.Or(err, subs[i].Ticket.Err())
+	}
 	if err != nil {
 		return nil, err
 	}
-	g.Principal, g.Lineage = by.principal, by.lineage
-	created, err := s.acceptGroup(ctx, g, keys)
+	created, err := s.acceptGroup(ctx, r, g, tickets, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -53,12 +50,17 @@ func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.S
 
 // acceptGroup makes what is new of a group, and returns the IDs of its jobs and
 // arrays. Keys are the idempotency keys by GroupJob.From.
-func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []string) (created map[entropy.JobID]bool, err error) {
-	done, err := s.admit(ctx, len(g.Jobs), func(i int) (entropy.JobID, *entropy.JobSpec) { return g.Jobs[i].ID, &g.Jobs[i].Spec })
+func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *entropy.Group, tickets admission.Tickets, keys []string) (
+	created map[entropy.JobID]bool, err error,
+) {
+	done, err := r.Reserve(ctx, g, tickets)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
+	if r.DryRun() {
+		return nil, s.newAcceptance(g, keys, tickets).look(ctx)
+	}
 	if inherits(g) || slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
 		s.removal.RLock() // dependencies and inherited checkpoints must still exist at the commit
 		defer s.removal.RUnlock()
@@ -67,14 +69,14 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 		return nil, err
 	}
 	for tries := 0; ; tries++ {
-		a := s.newAcceptance(g, keys, cmp.Or(g.Principal, entropy.PrincipalFrom(ctx).String()))
+		a := s.newAcceptance(g, keys, tickets)
 		if err := a.plan(ctx); err != nil {
 			return nil, err
 		}
 		if len(a.changes) == 0 {
 			return a.created, nil
 		}
-		err := a.commit(ctx)
+		_, err := s.cfg.Journal.Append(ctx, a.changes...)
 		if err == nil {
 			return a.created, nil
 		}
@@ -87,10 +89,10 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 
 // acceptance is one attempt at accepting a group.
 type acceptance struct {
-	s         *System
-	group     *entropy.Group
-	keys      []string
-	principal string
+	s       *System
+	group   *entropy.Group
+	keys    []string
+	tickets admission.Tickets
 
 	known   map[entropy.JobID]bool // jobs and arrays of the group that exist already, as they are
 	at      map[entropy.JobID]entropy.Standing
@@ -98,36 +100,24 @@ type acceptance struct {
 	changes []entropy.Change
 }
 
-func (s *System) newAcceptance(g *entropy.Group, keys []string, principal string) *acceptance {
-	return &acceptance{s: s, group: g, keys: keys, principal: principal, known: make(map[entropy.JobID]bool), created: make(map[entropy.JobID]bool)}
+func (s *System) newAcceptance(g *entropy.Group, keys []string, tickets admission.Tickets) *acceptance {
+	return &acceptance{s: s, group: g, keys: keys, tickets: tickets, known: make(map[entropy.JobID]bool), created: make(map[entropy.JobID]bool)}
 }
 
-// commit appends the changes, if the tenants may also have the members that are made later.
-func (a *acceptance) commit(ctx context.Context) error {
-	unmade := make(map[string]int)
-	for _, arr := range a.group.Arrays {
-		if n := arr.Unmade(); n > 0 && a.created[arr.ID] {
-			unmade[tenantOf(&arr.Spec)] += n
-		}
-	}
-	done, err := a.s.quotas.expect(unmade, a.s.policy.Load())
-	if err != nil {
-		return err
-	}
-	defer done()
-	_, err = a.s.cfg.Journal.Append(ctx, a.changes...)
-	return err
-}
-
-// plan looks what exists and lays out the changes that make the rest.
-func (a *acceptance) plan(ctx context.Context) error {
+// look finds out what exists already, and refuses conflicts and missing dependencies.
+func (a *acceptance) look(ctx context.Context) error {
 	if err := a.lookAtArrays(ctx); err != nil {
 		return err
 	}
 	if err := a.lookAtJobs(ctx); err != nil {
 		return err
 	}
-	if err := a.lookUpstream(ctx); err != nil {
+	return a.lookUpstream(ctx)
+}
+
+// plan lays out the changes that make what is new.
+func (a *acceptance) plan(ctx context.Context) error {
+	if err := a.look(ctx); err != nil {
 		return err
 	}
 	for _, arr := range a.group.Arrays {
@@ -138,7 +128,7 @@ func (a *acceptance) plan(ctx context.Context) error {
 		if arr.Number, err = a.s.numbers.next(ctx, arr.ID); err != nil {
 			return err
 		}
-		arr.Lineage = a.group.Lineage
+		a.tickets[arr.ID].Own(arr)
 		ch, err := arr.Change()
 		if err != nil {
 			return err
@@ -307,8 +297,8 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked,
-			Hold: j.Hold, Number: number, Inherited: j.Inherited, Lineage: a.group.Lineage}
+		cmd := a.tickets.Of(j).Submit(j, number)
+		cmd.Blocked = blocked
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"github.com/entropy-fabric/entropy/actors/internal/actions"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
@@ -21,6 +22,7 @@ type parts struct {
 	*resultService
 	*scheduleService
 
+	gate        *admission.Gate
 	actions     actions.Manager
 	checkpoints checkpoints.Manager
 	content     content.Manager
@@ -46,13 +48,15 @@ func (s *System) newParts() (p parts) {
 		Policy: s.policy.Load, Logger: cfg.Logger, Orders: cfg.Orders, OnlyCommands: cfg.OnlyCommands,
 		MaxActions: cfg.MaxActions, Waits: cfg.Waits, MayAsk: cfg.MayAsk, CheckArgs: cfg.CheckArgs,
 		MayExecute: cfg.MayExecute, Attending: cfg.Attending})
-	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
-		Check: s.checkScheduled, Submit: s.submitScheduled})
 	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
 		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal,
 		Policy: s.policy.Load, Now: cfg.Now})
 	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
 		Expired: cfg.Expired, Logger: cfg.Logger})
+	p.gate = &admission.Gate{Jobs: s.jobs, Records: s, Content: p.content, Disk: p.disk, Queued: new(admission.Queued),
+		Policy: s.policy.Load, LeaseTTL: cfg.LeaseTTL, User: cfg.User, CheckSecrets: cfg.CheckSecrets, CheckNotify: cfg.CheckNotify}
+	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
+		Gate: p.gate, Submit: s.submit})
 	p.checkpoints = checkpoints.New(checkpoints.Config{Store: cfg.Checkpoints, Jobs: s.jobs, Operations: s.ops,
 		Disk: p.disk, Removal: &s.removal, Saved: s.releaseEvacuees, Policy: s.policy.Load, Logger: cfg.Logger})
 	p.mailService = mail.New(mail.Config{Jobs: s.jobs, Operations: s.ops, Bell: s.bell,

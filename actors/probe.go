@@ -36,8 +36,12 @@ func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (
 	if len(p.Needs) > entropy.MaxAlternatives {
 		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), entropy.MaxAlternatives)
 	}
+	r, err := s.gate.Begin(ctx, true)
+	if err != nil {
+		return report, err
+	}
 	workers := s.toProbe(&p)
-	question := &entropy.DirectoryProbe{Dir: p.Dir, Submitter: entropy.PrincipalFrom(ctx).String()}
+	question := &entropy.DirectoryProbe{Dir: p.Dir, Submitter: r.Owner()}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	answers := make(chan *entropy.DirectoryAccess, len(workers))

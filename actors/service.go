@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -9,8 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
-	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
@@ -18,6 +19,24 @@ import (
 
 // Submit implements entropy.Service.
 func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	r, err := s.gate.Begin(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	return s.submit(ctx, r, subs)
+}
+
+// CheckSubmit is a dry run of Submit: it creates nothing, and fails if any job would be refused.
+// Inputs need not be uploaded.
+func (s *System) CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	r, err := s.gate.Begin(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	return s.submit(ctx, r, subs)
+}
+
+func (s *System) submit(ctx context.Context, r *admission.Request, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
 	if len(subs) > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d submissions in one call, at most %d are allowed", len(subs), entropy.MaxBatch)
 	}
@@ -27,41 +46,34 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	for i := range subs {
 		s.numbers.reserve(subs[i].ID)
 	}
-	by, err := s.submitterOf(ctx)
+	admitted, err := r.Admit(ctx, subs)
 	if err != nil {
 		return nil, err
 	}
-	if by.actor != nil {
-		return s.submitChildren(ctx, by, subs)
+	create := s.submitEach
+	if entropy.Grouped(subs) || r.DryRun() {
+		create = s.submitGroup
 	}
-	return s.submit(ctx, by, subs)
+	if r.Actor() != nil {
+		return s.submitChildren(ctx, r, admitted, create)
+	}
+	return create(ctx, r, admitted)
 }
 
-func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
-	if entropy.Grouped(subs) {
-		return s.submitGroup(ctx, by, subs)
-	}
+// creator is submitEach or submitGroup.
+type creator func(context.Context, *admission.Request, []admission.Submission) ([]entropy.SubmitResult, error)
+
+// submitEach accepts or refuses each job by itself.
+func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []admission.Submission) ([]entropy.SubmitResult, error) {
 	results := make([]entropy.SubmitResult, len(subs))
-	var admitted []func()
-	defer func() {
-		for _, done := range admitted {
-			done()
-		}
-	}()
-	questions := make([]es.Question, len(subs))
-	asked, inputs := make([]bool, len(subs)), s.content.NewChecker()
+	questions, asked := make([]es.Question, len(subs)), make([]bool, len(subs))
 	for i := range subs {
-		cmd, id, err := s.submission(ctx, &subs[i], by, inputs)
-		if err == nil {
-			var done func()
-			if done, err = s.admit(ctx, 1, func(int) (entropy.JobID, *entropy.JobSpec) { return id, &subs[i].Spec }); err == nil {
-				admitted = append(admitted, done)
-			}
-		}
+		cmd, id, done, err := s.submission(ctx, r, &subs[i])
 		if err != nil {
 			results[i].Error = entropy.AsError(err)
 			continue
 		}
+		defer done()
 		results[i].ID = id
 		questions[i], asked[i] = s.jobs.Ask(ctx, string(id), cmd), true
 	}
@@ -79,40 +91,34 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 	return results, nil
 }
 
-// submission checks one submission and returns the command and the job's ID.
-func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter, inputs *content.Checker) (*job.Command, entropy.JobID, error) {
-	id, fresh, err := s.submissionID(sub, by.scope)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := sub.Spec.Validate(); err != nil {
-		return nil, "", err
-	}
-	if err := s.admissible(ctx, &sub.Spec); err != nil {
-		return nil, "", err
-	}
-	if sub.Spec.Array != nil {
-		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").
+// submission returns the command that creates one job, and its ID. Call done once it is answered.
+func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission) (_ *job.Command, _ entropy.JobID, done func(), _ error) {
+	id, fresh, err := s.submissionID(&sub.Submission, r.Scope())
+	switch err = cmp.Or(err, sub.Ticket.Err()); {
+	case err != nil:
+	case sub.Spec.Array != nil:
+		err = entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").
 			WithHint("to submit an array, set the array field next to spec")
+	case sub.ID != "" && !fresh:
+		err = s.jobs.CheckUnused(ctx, id)
 	}
-	if sub.ID != "" && !fresh {
-		if err := s.jobs.CheckUnused(ctx, id); err != nil {
-			return nil, "", err
-		}
-	}
-	if err := inputs.Check(ctx, &sub.Spec); err != nil {
-		return nil, "", err
-	}
-	hash, err := sub.Spec.SpecHash()
 	if err != nil {
-		return nil, "", err
+		return nil, "", nil, err
+	}
+	one := []entropy.GroupJob{{ID: id, Spec: cloneSpec(&sub.Spec), Hold: sub.Hold}}
+	if one[0].Hash, err = sub.Spec.SpecHash(); err != nil {
+		return nil, "", nil, err
 	}
 	number, err := s.numbers.next(ctx, id)
-	if err != nil {
-		return nil, "", err
+	if err == nil {
+		done, err = r.Reserve(ctx, &entropy.Group{Jobs: one}, admission.Tickets{id: sub.Ticket})
 	}
-	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: by.principal,
-		Lineage: by.lineage, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
+	if err != nil {
+		return nil, "", nil, err
+	}
+	cmd := sub.Ticket.Submit(&one[0], number)
+	cmd.Operation = sub.IdempotencyKey
+	return &job.Command{Fresh: fresh, Cmd: cmd}, id, done, nil
 }
 
 // submissionID returns the ID of what is submitted, and whether it was made just now.
@@ -128,18 +134,6 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 		return operation.DerivedID("submit", principal, sub.IdempotencyKey), false, nil
 	}
 	return entropy.JobID(entropy.NewID()), true, nil
-}
-
-// graceFits refuses a job that its worker must end before its lease can end, and
-// that wants more time to end than a third of the lease: after a cut of a moment
-// it would be ended for nothing.
-func (s *System) graceFits(spec *entropy.JobSpec) error {
-	if most := s.cfg.LeaseTTL / 3; spec.Disconnect.Worker == entropy.DisconnectStop && spec.Grace.D() > most {
-		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)",
-			spec.Grace, most).
-			WithHint("shorten the grace period, or raise the control plane's --lease-ttl")
-	}
-	return nil
 }
 
 func cloneNeeds(needs []entropy.Need) []entropy.Need {
@@ -233,23 +227,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	if _, done, err := s.ops.Lookup(ctx, op, "retry", entropy.Entity(entropy.KindJob, string(id))); err != nil || done {
 		return old, err // done: while it was lost
 	}
-	if old.Array != nil {
-		return s.clone(ctx, old, op, false)
-	}
-	pruned, err := s.prunedDependencies(ctx, old)
-	if err != nil {
-		return nil, err
-	}
-	sub := entropy.Submission{Spec: retried(old)}
-	sub.Spec.After = omitDependencies(entropy.SubmittedDependencies(old.Spec.After), pruned)
-	if op.ID != "" {
-		sub.ID = operation.DerivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
-	}
-	result, err := s.submitOne(ctx, sub)
-	if err != nil {
-		return nil, err
-	}
-	return s.cfg.Journal.Job(ctx, result.ID)
+	return s.clone(ctx, old, op, false)
 }
 
 // Events implements entropy.Service.
@@ -262,61 +240,4 @@ func (s *System) Events(ctx context.Context, f entropy.EventFilter) (page entrop
 		return len(page.Events) > 0 || f.Wait <= 0, err
 	}, bell.AnyEvent)
 	return page, err
-}
-
-// checkScheduled refuses a schedule whose every job would be refused: for a missing input, for a grace period that
-// is too long for a lease, or for a dependency that does not exist or can no longer succeed.
-func (s *System) checkScheduled(ctx context.Context, spec *entropy.JobSpec) error {
-	if err := s.content.NewChecker().Check(ctx, spec); err != nil {
-		return err
-	}
-	if err := s.admissible(ctx, spec); err != nil {
-		return err
-	}
-	if err := s.specWithinLimits(ctx, spec, false); err != nil {
-		return err
-	}
-	for _, d := range spec.After {
-		up, err := s.jobs.Find(ctx, d.Job)
-		if err != nil {
-			return err
-		}
-		if d.NeedsSuccess() && up.State.Terminal() && up.State != entropy.Succeeded {
-			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
-		}
-	}
-	return nil
-}
-
-// submitScheduled submits the job of a schedule's firing.
-func (s *System) submitScheduled(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
-	return s.submitOne(context.WithValue(ctx, firingKey{}, true), sub)
-}
-
-func (s *System) submitOne(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
-	results, err := s.Submit(ctx, []entropy.Submission{sub})
-	if err != nil {
-		return entropy.SubmitResult{}, err
-	}
-	if results[0].Error != nil {
-		return entropy.SubmitResult{}, results[0].Error
-	}
-	return results[0], nil
-}
-
-// firingKey marks the context in which a schedule submits its job.
-type firingKey struct{}
-
-// admissible returns why the control plane cannot honor a spec.
-func (s *System) admissible(ctx context.Context, spec *entropy.JobSpec) error {
-	if err := s.graceFits(spec); err != nil || spec.Notify == "" {
-		return err
-	}
-	if ctx.Value(firingKey{}) != nil {
-		return nil // a schedule keeps running when its target is removed; the notification then fails
-	}
-	if s.cfg.CheckNotify == nil {
-		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
-	}
-	return s.cfg.CheckNotify(ctx, spec)
 }

@@ -44,7 +44,6 @@ type System struct {
 
 	tally      *tally
 	retries    retryLevels
-	quotas     quotas
 	lazyArrays lazyArrays
 	trees      trees
 	refunds    refunds
@@ -171,7 +170,7 @@ func (s *System) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("count waiting jobs: %w", err)
 	}
-	s.quotas = quotas{waiting: waiting, coming: make(map[entropy.JobID]string), expects: make(map[string]int)}
+	s.gate.Queued.Load(waiting)
 	s.graph = newGraph()
 	if err := s.loadGraph(ctx); err != nil {
 		return fmt.Errorf("load job dependencies: %w", err)

@@ -144,7 +144,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 // followJob keeps the counts and indexes that a committed change of a job concerns.
 func (s *System) followJob(before, j *entropy.Job) {
 	s.retries.of(j).changed(before, j)
-	s.quotas.changed(before, j)
+	s.gate.Queued.JobChanged(before, j)
 	s.disk.JobChanged(before, j)
 	s.refusals.changed(before, j)
 	s.lost.changed(before, j)

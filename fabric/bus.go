@@ -59,7 +59,7 @@ const OwnExecutor = orders.OwnExecutor
 // openOrders starts the bus, and the relay of the journal to it. A large store is read after opened is closed.
 func (c *Control) openOrders(ctx context.Context, opened <-chan struct{}) (err error) {
 	conf := orders.Config{
-		Dir: c.cfg.DataDir, Journal: c.journal, Tokens: c.tokens, Logger: c.cfg.Logger, Barrier: c.cfg.pair.barrier,
+		Dir: c.cfg.DataDir, Journal: c.journal, Tokens: c.tokens, User: c.auth.User, Logger: c.cfg.Logger, Barrier: c.cfg.pair.barrier,
 		Executors: c.cfg.Executors, Builtin: c.cfg.Builtin, InProcess: slices.Concat(healing.Commands, notices.Commands),
 		RegisterInProcess: func(to executor.Registry) {
 			c.analysis.Register(to)

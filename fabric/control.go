@@ -320,7 +320,8 @@ func (c *Control) startActors(ctx context.Context) (err error) {
 		Journal: journalPort{c.journal}, Numbers: c.journal, Store: c.store, Checkpoints: c.store, Disk: c.store,
 		Orders: c.orders, OnlyCommands: c.orders.OnlyCommands(), Waits: c.orders.Waits, Attending: c.orders.Attending,
 		MayAsk: c.orders.MayAsk, CheckArgs: c.orders.CheckArgs, MayExecute: c.tokens.MayExecute,
-		CheckNotify: c.notifier.Check, Expired: c.retention.Expired, TakenOver: c.takenOver(),
+		User: c.auth.User, CheckSecrets: c.vault.Check, CheckNotify: c.notifier.Check,
+		Expired: c.retention.Expired, TakenOver: c.takenOver(),
 		LeaseTTL: c.cfg.LeaseTTL, Heartbeat: c.cfg.Heartbeat, Version: c.cfg.Version, Logger: c.cfg.Logger,
 	}
 	if c.cfg.pair != nil {

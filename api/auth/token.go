@@ -306,6 +306,7 @@ type Token struct {
 	// Of a person: see [TokenSpec].
 	Level  core.Role `json:"level,omitempty"`
 	Tenant string    `json:"tenant,omitempty"`
+	Since  time.Time `json:"since,omitzero"` // see [core.Principal]
 
 	// Devices are the SHA-256 of the public keys for which its holder has certificates.
 	Devices []string `json:"devices,omitempty"`

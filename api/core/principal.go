@@ -44,6 +44,9 @@ type Principal struct {
 	Level  Role
 	Tenant string
 	Token  string
+
+	// Since is set for a person who has the name of a removed one. Older records are not theirs.
+	Since time.Time
 }
 
 // Within returns the tenant that the caller is kept to: that of a user or a job, "" of others.

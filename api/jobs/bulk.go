@@ -35,7 +35,8 @@ type BulkRequest struct {
 	Filter JobFilter `json:"filter,omitzero"`
 	// IDs names jobs and arrays in place of a filter, at most MaxBatch.
 	IDs []core.JobID `json:"ids,omitempty"`
-	// DryRun counts the jobs that the request selects, and changes nothing.
+	// DryRun counts the jobs that the request selects, and changes nothing. Of a retry by IDs, the
+	// reply has an item for each job that would be refused.
 	DryRun bool `json:"dry_run,omitempty"`
 	// Priority is what prioritize sets.
 	Priority int `json:"priority,omitempty"`

@@ -37,6 +37,7 @@ type scheduleAttrs struct {
 	Missed    *Missed       `json:"missed,omitempty"`
 	Mark      *time.Time    `json:"mark,omitempty"`        // the high-water mark from now on; absent: as it was
 	Replaced  bool          `json:"replaced,omitempty"`    // of an update: it has a new job or action
+	TakenOver bool          `json:"taken_over,omitempty"`  // of an update: its principal is the author from now on
 	Qualified string        `json:"entity_name,omitempty"` // of a creation
 	Message   string        `json:"message,omitempty"`
 	Principal string        `json:"principal,omitempty"`
@@ -90,6 +91,11 @@ func (s *Schedule) Set(mode ScheduleMode, principal string, op core.Operation, n
 		return scheduleEvent(ScheduleResumed, now, a)
 	}
 	return nil, core.Errorf(core.CodeInvalid, "unknown schedule mode %q", plain.Cut(string(mode))).WithHint("use pause, resume or delete")
+}
+
+// TakeOver returns the events that make a principal the schedule's author.
+func (s *Schedule) TakeOver(principal string, now time.Time) ([]core.Event, error) {
+	return scheduleEvent(ScheduleUpdated, now, scheduleAttrs{Spec: &s.ScheduleSpec, TakenOver: true, Principal: principal})
 }
 
 // Fire returns what records that the job of a nominal time was submitted.
@@ -157,7 +163,7 @@ func (s *Schedule) Apply(e core.Event) error {
 			return fmt.Errorf("schedule: %s has no spec", e.Type)
 		}
 		n.ScheduleSpec = *a.Spec
-		if a.Replaced && a.Principal != n.Author().Principal {
+		if a.TakenOver || a.Replaced && a.Principal != n.Author().Principal {
 			n.Replaced = &ScheduleAuthor{Principal: a.Principal, Version: n.Version, At: e.TS}
 		}
 	case SchedulePaused:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 func (s *Server) explainAction(w *response, r *http.Request) error {
@@ -36,7 +37,7 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if who := entropy.PrincipalFrom(r.Context()); who.Within() != "" && result.Action.Principal != who.String() {
+	if who := entropy.PrincipalFrom(r.Context()); who.Within() != "" && !rights.Requested(who, &result.Action.Action) {
 		return entropy.Errorf(entropy.CodeConflict, "another user has already requested an action with this ID or idempotency key").
 			WithHint("choose a different one, or omit it")
 	}
@@ -97,7 +98,7 @@ func (s *Server) mayFollow(ctx context.Context, id entropy.ActionID) error {
 		return nil
 	}
 	a, err := s.conf.Service.Action(ctx, id)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && a.Principal != who.String() {
+	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && !rights.Requested(who, &a.Action) {
 		return entropy.Errorf(entropy.CodeNotFound, "action %.64s not found among your requests", id).WithHint("an operator can see all actions")
 	}
 	return err

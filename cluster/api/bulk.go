@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"slices"
 
@@ -42,7 +41,7 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "priority is missing").WithHint(`send {"priority": 10}`)
 	}
 	op := entropy.Operation{ID: body.ID, Reason: body.Reason}
-	if err := cmp.Or(checkOperation(op), s.mayPrioritize(r.Context(), *body.Priority)); err != nil {
+	if err := checkOperation(op); err != nil {
 		return err
 	}
 	j, err := s.conf.Service.Prioritize(r.Context(), id, *body.Priority, op)
@@ -50,21 +49,6 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 		return err
 	}
 	return answer(w, http.StatusOK, s.shown(r.Context(), j))
-}
-
-// mayPrioritize refuses a user a priority above the tenant's limit. An operator may exceed it.
-func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
-	if caller := callingJob(ctx); caller != nil {
-		if err := caller.CheckChildPriority(priority); err != nil {
-			return err
-		}
-	}
-	within := entropy.PrincipalFrom(ctx).Within()
-	if within == "" {
-		return nil
-	}
-	policy, err := s.conf.Service.Policy(ctx)
-	return cmp.Or(err, policy.CheckPriority(within, priority))
 }
 
 // bulk carries out a verb on many jobs, a page at a time, with one outcome each.
@@ -83,14 +67,6 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 	}
 	if err := cmp.Or(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
-	}
-	if err := s.mayChangeRetries(r.Context(), &body); err != nil {
-		return err
-	}
-	if body.Verb == entropy.VerbPrioritize {
-		if err := s.mayPrioritize(r.Context(), body.Priority); err != nil {
-			return err
-		}
 	}
 	if len(body.IDs) == 0 {
 		if err := ownTenant(r.Context(), &body.Filter.Tenant); err != nil {

@@ -23,11 +23,20 @@ type submitBody struct {
 	Jobs           []entropy.Submission `json:"jobs"`
 }
 
+// submitChecker is a service that has dry runs.
+type submitChecker interface {
+	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
+}
+
 // submit accepts one job (201 when it is new, 200 when it existed with the same
 // spec, else the error of that job) or a batch (200 with one result per job).
 func (s *Server) submit(w *response, r *http.Request) error {
 	var body submitBody
-	if err := cmp.Or(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
+	q, submit := newQuery(r), s.conf.Service.Submit
+	if checker, ok := s.conf.Service.(submitChecker); ok && q.flag("dry_run") { // otherwise the parameter is refused
+		submit = checker.CheckSubmit
+	}
+	if err := cmp.Or(q.err(), readJSON(w, r, largeBody, &body)); err != nil {
 		return err
 	}
 	r = withSpawner(r)
@@ -37,30 +46,24 @@ func (s *Server) submit(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "the body has both jobs and the fields of a single job").
 			WithHint(`send {"spec": …} for one job, or {"jobs": […]} for several`)
 	case single:
-		return s.submitOne(w, r, body)
+		return submitOne(w, r, body, submit)
 	}
 	if err := checkBatch("jobs", len(body.Jobs)); err != nil {
 		return err
 	}
-	if err := s.ownWork(r.Context(), body.Jobs); err != nil {
-		return err
-	}
-	results, err := s.conf.Service.Submit(r.Context(), body.Jobs)
+	results, err := submit(r.Context(), body.Jobs)
 	if err != nil {
 		return err
 	}
 	return answer(w, http.StatusOK, entropy.SubmitResults{Results: results})
 }
 
-func (s *Server) submitOne(w *response, r *http.Request, body submitBody) error {
+func submitOne(w *response, r *http.Request, body submitBody, submit func(context.Context, []entropy.Submission) ([]entropy.SubmitResult, error)) error {
 	if body.Spec == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "spec is missing").WithHint(`send {"spec": {"command": ["echo", "hello"]}}`)
 	}
 	subs := []entropy.Submission{{ID: body.ID, IdempotencyKey: body.IdempotencyKey, Spec: *body.Spec, Array: body.Array, Hold: body.Hold, Atomic: body.Atomic}}
-	if err := s.ownWork(r.Context(), subs); err != nil {
-		return err
-	}
-	results, err := s.conf.Service.Submit(r.Context(), subs)
+	results, err := submit(r.Context(), subs)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 type callingJobKey struct{}
@@ -31,7 +32,15 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 	if err != nil {
 		return ctx, err
 	}
-	if ctx, err = s.conf.Auth.AdmitJob(ctx, j); err != nil {
+	submitted := j
+	if name, person := rights.User(j.Principal); person && j.Spec.Array != nil {
+		if owner, _ := s.conf.Auth.User(name); !owner.Since.IsZero() { // the member may be newer than its owner's namesake
+			if submitted, err = rights.Submitted(ctx, s.conf.Service, j); err != nil {
+				return ctx, err
+			}
+		}
+	}
+	if ctx, err = s.conf.Auth.AdmitJob(ctx, submitted); err != nil {
 		return ctx, err
 	}
 	p.Tenant = j.TenantName()

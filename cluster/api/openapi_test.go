@@ -54,6 +54,7 @@ var stepQuery = []string{"entity: string: of this entity", "step: string: of thi
 
 var operations = map[string]operation{
 	"POST /v1/jobs": {summary: "Submit one job (201 new, 200 known) or a batch of up to 1000 (200, one result per job)", body: oneOf{entropy.Submission{}, entropy.SubmitBatch{}},
+		query:  []string{"dry_run: boolean: create nothing, and fail if any job would be refused; inputs need not be uploaded"},
 		header: []string{"Entropy-Parent: string: JOB/ASSIGNMENT of the running job that submits them; a job token implies it"},
 		status: 200, reply: oneOf{entropy.SubmitResult{}, entropy.SubmitResults{}}},
 	"GET /v1/jobs": {summary: "List jobs, newest first, without their attempts", query: []string{"state*: string: states, also separated by commas", "queue: string: only this queue", "name: string: only this name",

@@ -6,10 +6,10 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // A user reaches what their tenant has. Which routes a user may use is in the table of
@@ -34,11 +34,6 @@ func (s *Server) keepWithin(r *http.Request, rt route) error {
 	return nil
 }
 
-func notOf(tenant, kind, id string) error {
-	return entropy.Errorf(entropy.CodeNotFound, "tenant %s has no %s %.64s", tenant, kind, id).
-		WithHint("users can access only their own tenant; operators can access all tenants")
-}
-
 // ownJob reports an error when a job, or an array, is not of the tenant that the caller is
 // kept to.
 func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
@@ -51,7 +46,7 @@ func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
 	}
 	j, err := s.conf.Service.Job(ctx, id) // never cached: another tenant may take the ID of a pruned job
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && j.TenantName() != within {
-		return notOf(within, "job", string(id))
+		return rights.NotFound(within, "job", string(id))
 	}
 	return err
 }
@@ -73,7 +68,7 @@ func (s *Server) ownSchedule(ctx context.Context, name string) error {
 	}
 	x, err := s.conf.Service.Schedule(ctx, name, 0)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && !ofTenant(&x.ScheduleSpec, within) {
-		return notOf(within, "schedule", name)
+		return rights.NotFound(within, "schedule", name)
 	}
 	return err
 }
@@ -83,81 +78,11 @@ func ofTenant(x *entropy.ScheduleSpec, tenant string) bool {
 	return len(x.Action) == 0 && x.Tenant() == tenant
 }
 
-// ownTenant puts the tenant that the caller is kept to in the place of none, and refuses
-// another.
+// ownTenant confines a filter to the caller's tenant, and refuses another.
 func ownTenant(ctx context.Context, tenant *string) error {
-	within := entropy.PrincipalFrom(ctx).Within()
-	if within == "" {
-		return nil
-	}
-	if *tenant != "" && *tenant != within {
-		return entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %.64s", within, *tenant).
-			WithHint("omit the tenant, or ask an admin to move you: entropy user set NAME --tenant %.64s", *tenant)
-	}
-	*tenant = within
-	return nil
-}
-
-// ownWork makes jobs that are to be made the caller's tenant's. They may wait for jobs of
-// the same call, and for others of the tenant.
-func (s *Server) ownWork(ctx context.Context, subs []entropy.Submission) error {
-	for i := range subs {
-		if err := noneHidden(&subs[i].Spec); err != nil {
-			return err
-		}
-	}
-	if entropy.PrincipalFrom(ctx).Within() == "" {
-		return s.ownSecrets(ctx, subs)
-	}
-	made := make(map[entropy.JobID]*entropy.Submission, len(subs))
-	for i := range subs {
-		made[subs[i].ID] = &subs[i]
-	}
-	for i := range subs {
-		spec := &subs[i].Spec
-		if err := ownTenant(ctx, &spec.Tenant); err != nil {
-			return err
-		}
-		if spec.RetryOf != "" {
-			if err := s.ownJob(ctx, spec.RetryOf); err != nil {
-				return err
-			}
-		}
-		for _, d := range spec.After {
-			if err := s.ownDependency(ctx, d.Job, made); err != nil {
-				return err
-			}
-		}
-	}
-	return s.ownSecrets(ctx, subs)
-}
-
-// ownDependency accepts a job of the caller's, or one that the call is about to create, which
-// may be a member of an array, as in prep.1. An existing job is never the caller's by name alone.
-func (s *Server) ownDependency(ctx context.Context, id entropy.JobID, made map[entropy.JobID]*entropy.Submission) error {
-	dot := strings.LastIndexByte(string(id), '.')
-	if made[id] != nil || dot > 0 && made[id[:dot]] != nil && made[id[:dot]].Array != nil {
-		if _, err := s.conf.Service.Job(ctx, id); entropy.ErrorCode(err) == entropy.CodeNotFound {
-			return nil
-		}
-	}
-	return s.ownJob(ctx, id)
-}
-
-// ownTimetable does the same for a schedule. A user's starts jobs alone: who it asks for
-// actions as is nobody that a user is.
-func (s *Server) ownTimetable(ctx context.Context, x *entropy.ScheduleSpec) error {
-	if entropy.PrincipalFrom(ctx).Within() == "" {
-		return cmp.Or(noneHidden(&x.Job), s.checkSecrets(ctx, &x.Job))
-	}
-	if len(x.Action) > 0 {
-		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").
-			WithHint("ask an operator to create this schedule")
-	}
-	subs := []entropy.Submission{{Spec: x.Job}}
-	err := s.ownWork(ctx, subs)
-	x.Job = subs[0].Spec
-	return err
+	who := entropy.PrincipalFrom(ctx)
+	*tenant = cmp.Or(*tenant, who.Within())
+	return rights.CheckTenant(who, *tenant)
 }
 
 // readEvents returns the events that the caller may see, as they may see them.
@@ -245,7 +170,7 @@ func (s *Server) ownActions(ctx context.Context, f entropy.ActionFilter) (entrop
 		if err != nil || who.Within() == "" {
 			return page, err
 		}
-		page.Actions = slices.DeleteFunc(slices.Clone(page.Actions), func(a *entropy.Action) bool { return a.Principal != who.String() })
+		page.Actions = slices.DeleteFunc(slices.Clone(page.Actions), func(a *entropy.Action) bool { return !rights.Requested(who, a) })
 		if len(page.Actions) > 0 || page.Next == "" {
 			return page, nil
 		}

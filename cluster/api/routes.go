@@ -238,7 +238,7 @@ func (s *Server) accessRoutes() []route {
 		{"POST", "/v1/prune", admin, 0, quick, s.prune},
 		{"GET", "/v1/pairings", admin, 0, quick, s.listPairings},
 		{"POST", "/v1/pairings/confirm", admin, 0, quick, s.confirmPairing},
-		{"GET", "/v1/session", follower, 0, quick, s.getSession},
+		{"GET", "/v1/session", follower, unnamed, quick, s.getSession},
 		{"POST", "/v1/session", public, 0, quick, s.openSession},
 		{"DELETE", "/v1/session", public, 0, quick, s.closeSession},
 		{"POST", "/v1/logins", person, 0, quick, s.createLogin},

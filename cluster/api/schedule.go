@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 func (s *Server) createSchedule(w *response, r *http.Request) error {
@@ -17,9 +18,6 @@ func (s *Server) createSchedule(w *response, r *http.Request) error {
 		return err
 	}
 	if err := checkOperation(body.Operation); err != nil {
-		return err
-	}
-	if err := s.ownTimetable(r.Context(), &body.Schedule); err != nil {
 		return err
 	}
 	info, err := s.conf.Service.CreateSchedule(r.Context(), body.Schedule, body.Operation)
@@ -41,10 +39,7 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "a schedule cannot be renamed").WithHint("leave out the field name")
 	}
 	change.Name = name
-	if err = checkOperation(body.Operation); err == nil && change.HasWork() {
-		err = s.ownTimetable(r.Context(), &change)
-	}
-	if err != nil {
+	if err := checkOperation(body.Operation); err != nil {
 		return err
 	}
 	updater, ok := s.conf.Service.(entropy.ScheduleUpdater)
@@ -115,22 +110,27 @@ func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.Sch
 	return x, err
 }
 
-// pauseSchedulesOf pauses the schedules whose job or action a removed user defined.
-func (s *Server) pauseSchedulesOf(ctx context.Context, user string) error {
-	all, err := s.conf.Service.Schedules(ctx)
-	if err != nil {
-		return err
+// pauseSchedulesOf pauses the schedules that a token's user may no longer run. Their next firing
+// would do the same, but the admin should see it now.
+func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) error {
+	if t.Role != entropy.RolePerson {
+		return nil
 	}
-	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
+	who, exists := s.conf.Auth.User(t.Name)
+	op := entropy.Operation{Reason: "user " + t.Name + " was removed"}
+	if exists {
+		op.Reason = "user " + t.Name + " may no longer run it"
+	}
+	all, err := s.conf.Service.Schedules(ctx)
 	for i := range all {
-		if x := &all[i]; x.Author().Principal == principal && !x.Paused {
-			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), entropy.SchedulePause, entropy.Operation{Reason: "user " + user + " was removed"})
+		if x := &all[i]; x.Author().Principal == who.String() && !x.Paused && (!exists || rights.CheckAuthor(who, &x.ScheduleSpec) != nil) {
+			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), entropy.SchedulePause, op)
 			if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
 				return err
 			}
 		}
 	}
-	return nil
+	return err
 }
 
 func (s *Server) getSchedule(w *response, r *http.Request) error {

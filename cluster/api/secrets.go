@@ -28,14 +28,6 @@ func (s *Server) secrets() (Secrets, error) {
 	return s.conf.Secrets, nil
 }
 
-// checkSecrets refuses a spec whose secrets are not there, or not for the caller.
-func (s *Server) checkSecrets(ctx context.Context, spec *entropy.JobSpec) error {
-	if len(spec.Secrets) == 0 || s.conf.Secrets == nil {
-		return nil
-	}
-	return s.conf.Secrets.Check(ctx, spec)
-}
-
 func (s *Server) listSecrets(w *response, r *http.Request) error {
 	secrets, err := s.secrets()
 	if err := cmp.Or(noQuery(r), err); err != nil {
@@ -77,16 +69,6 @@ func (s *Server) jobSecrets(w *response, r *http.Request) error {
 		reply.Values[entropy.EnvServer] = []byte(strings.Join(pair.Addresses(), " "))
 	}
 	return w.result(reply, err)
-}
-
-// ownSecrets does the same for the jobs of one call.
-func (s *Server) ownSecrets(ctx context.Context, subs []entropy.Submission) error {
-	for i := range subs {
-		if err := s.checkSecrets(ctx, &subs[i].Spec); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // ownSecret reports whether the entity of a secret is of a person's own tenant.

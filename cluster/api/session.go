@@ -42,7 +42,7 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	info := entropy.SessionInfo{Role: p.Role, Name: p.Name, Level: p.Level, Tenant: p.Tenant,
+	info := entropy.SessionInfo{Role: p.Role, Name: p.Name, Level: p.Level, Tenant: entropy.PrincipalFrom(r.Context()).Tenant,
 		May: []string{}, ClusterID: s.conf.ClusterID, Version: s.conf.Version, Address: s.conf.Address}
 	if !until.IsZero() {
 		info.ExpiresAt = &until

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"net/http"
-	"slices"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -96,41 +95,11 @@ func (s *Server) revokeToken(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), err); err != nil {
 		return err
 	}
-	all, err := tokens.List(r.Context())
-	if err != nil {
-		return err
-	}
-	// Pause first, so that a failure leaves a user who can be removed again; and once more
-	// afterward, for what the user created or resumed in between.
-	user := departingUser(all, id)
-	pause := func() error {
-		if user == "" {
-			return nil
-		}
-		return s.pauseSchedulesOf(context.WithoutCancel(r.Context()), user)
-	}
-	if err := pause(); err != nil {
-		return err
-	}
 	t, err := tokens.Revoke(r.Context(), id)
 	if err == nil {
-		err = pause()
+		err = s.pauseSchedulesOf(context.WithoutCancel(r.Context()), &t)
 	}
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, t)
-}
-
-// departingUser returns the user who has no access once a token is revoked, or "".
-func departingUser(all []entropy.TokenInfo, id string) string {
-	i := slices.IndexFunc(all, func(t entropy.TokenInfo) bool { return t.ID == id && t.Role == entropy.RolePerson })
-	if i < 0 || slices.ContainsFunc(all, func(t entropy.TokenInfo) bool {
-		return t.ID != id && t.Role == entropy.RolePerson && t.Name == all[i].Name && t.State == entropy.TokenActive
-	}) {
-		return ""
-	}
-	return all[i].Name
+	return w.result(t, err)
 }
 
 func (s *Server) rotateToken(w *response, r *http.Request) error {
@@ -150,7 +119,11 @@ func (s *Server) changeToken(w *response, r *http.Request) error {
 	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
 		return err
 	}
-	return w.result(tokens.Change(r.Context(), id, body))
+	t, err := tokens.Change(r.Context(), id, body)
+	if err == nil {
+		err = s.pauseSchedulesOf(context.WithoutCancel(r.Context()), &t)
+	}
+	return w.result(t, err)
 }
 
 func (s *Server) revokeWorker(w *response, r *http.Request) error {

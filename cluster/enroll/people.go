@@ -8,15 +8,24 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A person is a token with a name. One who was shut out and comes back by the same name
-// finds what their tenant has.
+// A person is a token with a name. A token that follows an expired one is the same person's.
+// One that follows a revoked token belongs to a new person.
 
 // introduce takes over what a spec says of a person; the caller holds the lock.
 // CodeConflict when there is somebody of that name.
 func (ts *Tokens) introduce(t *entropy.Token, spec entropy.TokenSpec, now time.Time) error {
-	if other := ts.person(spec.Name); other != nil && other.State(now) == entropy.TokenActive {
+	switch other := ts.person(spec.Name); {
+	case other == nil:
+	case other.State(now) == entropy.TokenActive:
 		return entropy.Errorf(entropy.CodeConflict, "user %s already exists", spec.Name).
 			WithHint("to give this user a new secret, run: entropy token rotate %s", other.ID)
+	default:
+		if !t.CreatedAt.After(other.CreatedAt) { // the newest token counts, even if the clock was set back
+			t.CreatedAt = other.CreatedAt.Add(time.Millisecond)
+		}
+		if t.Since = other.Since; other.Revoked {
+			t.Since = now
+		}
 	}
 	t.Name, t.Level, t.Tenant = spec.Name, spec.Level, cmp.Or(spec.Tenant, spec.Name)
 	return nil

@@ -201,10 +201,10 @@ func (ts *Tokens) create(ctx context.Context, spec entropy.TokenSpec) (entropy.C
 		return entropy.CreatedToken{}, entropy.Errorf(entropy.CodeOverloaded, "the limit of %d tokens is reached", maxTokens).
 			WithHint("list them with entropy token ls, and revoke those that are not needed")
 	}
+	t.CreatedAt, t.CreatedBy, t.Note, t.MaxUses = now, entropy.PrincipalFrom(ctx).String(), spec.Note, spec.Uses
 	if err := ts.enlist(&t, spec, now); err != nil {
 		return entropy.CreatedToken{}, err
 	}
-	t.CreatedAt, t.CreatedBy, t.Note, t.MaxUses = now, entropy.PrincipalFrom(ctx).String(), spec.Note, spec.Uses
 	if spec.TTL > 0 {
 		expires := now.Add(spec.TTL.D())
 		t.ExpiresAt = &expires

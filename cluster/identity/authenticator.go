@@ -202,9 +202,23 @@ func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal
 // holder returns who shows a token: a person by name, and anybody else by its id.
 func holder(t entropy.Token) entropy.Principal {
 	if t.Role == entropy.RolePerson {
-		return entropy.Principal{Role: t.Role, Name: t.Name, Level: t.Level, Tenant: t.Tenant, Token: t.ID}
+		return entropy.Principal{Role: t.Role, Name: t.Name, Level: t.Level, Tenant: t.Tenant, Token: t.ID, Since: t.Since}
 	}
 	return entropy.Principal{Role: t.Role, Name: t.ID}
+}
+
+// User returns the current role and tenant of a user, and false if there is none of this name or
+// they were removed. A user whose token has expired is not removed.
+func (a *Authenticator) User(name string) (entropy.Principal, bool) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	var newest entropy.Token
+	for _, t := range a.tokens {
+		if t.Role == entropy.RolePerson && t.Name == name && !t.CreatedAt.Before(newest.CreatedAt) {
+			newest = t
+		}
+	}
+	return holder(newest), newest.ID != "" && !newest.Revoked
 }
 
 // ours reports whether what a ticket says beside its credential is right.

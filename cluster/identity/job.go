@@ -8,9 +8,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // A job token is signed, and not stored. Its id is the job's. The first half of its secret is
@@ -59,19 +59,12 @@ func (a *Authenticator) AdmitJob(ctx context.Context, j *entropy.Job) (context.C
 // checkOwner returns an error if the user who submitted j was removed, or may no longer submit
 // to its tenant. A user who was added later under the same name is not its owner.
 func (a *Authenticator) checkOwner(j *entropy.Job) error {
-	name, ok := strings.CutPrefix(j.Principal, string(entropy.RolePerson)+":")
+	name, ok := rights.User(j.Principal)
 	if !ok {
 		return nil
 	}
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	for _, t := range a.tokens {
-		if t.Role != entropy.RolePerson || t.Name != name || t.Revoked || t.CreatedAt.Truncate(time.Millisecond).After(j.CreatedAt) {
-			continue
-		}
-		if t.Level != entropy.RoleViewer && (t.Level != entropy.RoleUser || t.Tenant == j.TenantName()) {
-			return nil
-		}
+	if who, ok := a.User(name); ok && rights.Is(who, j.Principal, j.CreatedAt) && rights.CheckOwner(who, &j.Spec) == nil {
+		return nil
 	}
 	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s",
 		j.ID, name, j.TenantName())

@@ -22,6 +22,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Journal is what the vault needs of the journal.
@@ -91,25 +92,12 @@ func (v *Vault) discard(file string) {
 	}
 }
 
-// reaches reports whether somebody may set and use the secrets of a tenant.
-func reaches(who entropy.Principal, tenant string) bool {
-	if who.Role == entropy.RoleJob {
-		return tenant == who.Tenant
-	}
-	if who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin {
-		return true
-	}
-	return tenant == who.Tenant || tenant == entropy.DefaultTenant && who.Level == entropy.RoleOperator
-}
-
 // tenantOf returns the tenant that the caller means: the same as for a job of theirs.
 func tenantOf(ctx context.Context, tenant string) (string, error) {
 	who := entropy.PrincipalFrom(ctx)
 	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
-	if !reaches(who, tenant) {
-		return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s",
-			tenant, who.Name, who.Tenant).
-			WithHint("use your own tenant: --tenant %s", who.Tenant)
+	if err := rights.CheckSecrets(who, tenant); err != nil {
+		return "", err
 	}
 	return tenant, entropy.ValidateID("tenant", tenant)
 }
@@ -211,7 +199,7 @@ func (v *Vault) List(ctx context.Context) []entropy.SecretInfo {
 	defer v.mu.Unlock()
 	list := []entropy.SecretInfo{}
 	for _, s := range v.kept {
-		if s.File != "" && reaches(who, s.Tenant) {
+		if s.File != "" && rights.CheckSecrets(who, s.Tenant) == nil {
 			list = append(list, info(s))
 		}
 	}

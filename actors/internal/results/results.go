@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Service has the method that actors.System exports. It is safe for concurrent use.
@@ -83,12 +84,12 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		return []resultSource{{source, d.Into, source.Artifacts}}, nil
 	}
 	if original := source.OriginalArray(); original != source.ID {
-		retried := source.CreatedAt
+		retry := source
 		if source, err = s.jobs.Find(ctx, original); err != nil {
 			return nil, err
 		}
 		// Anybody can set the label, and a newer array may have the ID of the pruned original.
-		if source.Array == nil || source.TenantName() != tenant || source.CreatedAt.After(retried) {
+		if source.Array == nil || source.TenantName() != tenant || rights.Newer(source, retry) {
 			return nil, Gone(d.Job)
 		}
 	}

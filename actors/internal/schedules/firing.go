@@ -1,10 +1,10 @@
 package schedules
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -22,26 +22,37 @@ func (p cronPort) FiringID(s *entropy.Schedule, nominal time.Time) entropy.JobID
 
 // Submit implements cron.Jobs.
 func (p cronPort) Submit(ctx context.Context, s *entropy.Schedule, id entropy.JobID, nominal time.Time) error {
-	_, err := p.s.fire(entropy.WithPrincipal(ctx, schedulePrincipal(s)), s, id, &nominal)
-	return err
+	ctx = entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.KindSchedule, Name: s.Name})
+	_, refused := p.s.fire(ctx, s, id, &nominal)
+	if refused == nil || !p.s.orphaned(s) {
+		return refused
+	}
+	op := entropy.Operation{Reason: entropy.AsError(refused).Message}
+	_, err := p.s.changeSchedule(ctx, s.EntityName(), "pause", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, s) || !p.s.orphaned(old) {
+			return nil, refused
+		}
+		return old.Set(entropy.SchedulePause, principal, op, now)
+	})
+	return cmp.Or(err, refused)
 }
 
-func schedulePrincipal(s *entropy.Schedule) entropy.Principal {
-	return entropy.Principal{Role: entropy.KindSchedule, Name: s.Name}
-}
-
-// fire submits a schedule's job, or asks for its action, under an ID. The job belongs to the
-// user who defined it, whoever fires it.
+// fire submits a schedule's job, or requests its action, under an ID.
 func (s *Service) fire(ctx context.Context, of *entropy.Schedule, id entropy.JobID, nominal *time.Time) (entropy.SubmitResult, error) {
+	request, err := s.cfg.Gate.BeginFiring(of)
+	if err != nil {
+		return entropy.SubmitResult{}, err
+	}
 	if len(of.Action) == 0 {
-		sub, owner := of.Submission(id, nominal), schedulePrincipal(of)
+		sub := of.Submission(id, nominal)
 		if nominal == nil {
 			sub.Spec.Env[entropy.EnvFiredBy] = entropy.PrincipalFrom(ctx).String()
 		}
-		if user, ok := strings.CutPrefix(of.Author().Principal, string(entropy.RolePerson)+":"); ok {
-			owner = entropy.Principal{Role: entropy.RolePerson, Name: user}
+		results, err := s.cfg.Submit(ctx, request, []entropy.Submission{sub})
+		if err != nil {
+			return entropy.SubmitResult{}, err
 		}
-		return s.cfg.Submit(entropy.WithPrincipal(ctx, owner), sub)
+		return results[0], results[0].Err()
 	}
 	r, err := of.Request(entropy.ActionID(id), nominal)
 	if err != nil {

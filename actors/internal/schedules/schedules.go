@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/cron"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 )
@@ -32,8 +33,8 @@ type Config struct {
 	Actions    Actions
 	Operations *operation.Log
 	Clock      *clock.Clock
-	Check      func(ctx context.Context, spec *entropy.JobSpec) error // refuses a job that could never be submitted
-	Submit     func(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error)
+	Gate       *admission.Gate
+	Submit     func(ctx context.Context, r *admission.Request, subs []entropy.Submission) ([]entropy.SubmitResult, error)
 }
 
 // Service has the methods that actors.System exports. It is safe for concurrent use.
@@ -100,7 +101,7 @@ func (s *Service) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec,
 	if err := spec.Validate(); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	if err := s.cfg.Check(ctx, &spec.Job); err != nil {
+	if err := s.cfg.Gate.AdmitSchedule(ctx, &spec); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
 	s.naming.Lock()
@@ -125,7 +126,7 @@ func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpe
 		if err := work.Validate(); err != nil {
 			return entropy.ScheduleInfo{}, err
 		}
-		if err := s.cfg.Check(ctx, &change.Job); err != nil {
+		if err := s.cfg.Gate.AdmitSchedule(ctx, &change); err != nil {
 			return entropy.ScheduleInfo{}, err
 		}
 	}
@@ -133,7 +134,11 @@ func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpe
 		if !unchanged(old, found) {
 			return nil, noSchedule(change.Name)
 		}
-		return old.Update(change, principal, op, now)
+		events, err := old.Update(change, principal, op, now)
+		if err != nil || !change.HasWork() || !s.orphaned(old) {
+			return events, err
+		}
+		return withTakeover(old, events, principal, now)
 	})
 }
 
@@ -222,8 +227,31 @@ func (s *Service) SetSchedule(ctx context.Context, name string, mode entropy.Sch
 		if !unchanged(old, found) {
 			return nil, noSchedule(name)
 		}
-		return old.Set(mode, principal, op, now)
+		events, err := old.Set(mode, principal, op, now)
+		if err != nil || mode != entropy.ScheduleResume || !s.orphaned(old) {
+			return events, err
+		}
+		if err := admission.MayTakeOver(entropy.PrincipalFrom(ctx), old); err != nil {
+			return nil, err
+		}
+		return withTakeover(old, events, principal, now)
 	})
+}
+
+// orphaned reports whether a schedule's owner may no longer run it.
+func (s *Service) orphaned(x *entropy.Schedule) bool {
+	_, err := s.cfg.Gate.BeginFiring(x)
+	return err != nil
+}
+
+// withTakeover adds to the events of a change that its principal becomes the schedule's owner.
+func withTakeover(old *entropy.Schedule, events []entropy.Event, principal string, now time.Time) ([]entropy.Event, error) {
+	changed, err := old.Next(events)
+	if err != nil {
+		return nil, err
+	}
+	more, err := changed.TakeOver(principal, now)
+	return append(events, more...), err
 }
 
 // FireSchedule implements entropy.Service. The job is submitted before the firing

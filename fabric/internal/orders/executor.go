@@ -57,13 +57,13 @@ func (d *Dispatcher) checkExecutors() error {
 // builtin registers only the built-in commands that are wanted and that the settings do not replace.
 type builtin struct {
 	*executor.Executor
-	wanted []string
+	d *Dispatcher
 }
 
 // Handle implements [executor.Registry].
 func (b builtin) Handle(command string, fn executor.Handler, options ...executor.Option) {
-	if slices.Contains(b.wanted, command) && !slices.Contains(b.Commands(), command) {
-		b.Executor.Handle(command, fn, options...)
+	if slices.Contains(b.d.conf.Builtin, command) && !slices.Contains(b.Commands(), command) {
+		b.Executor.Handle(command, b.d.forRequester(fn), options...)
 	}
 }
 
@@ -76,7 +76,7 @@ func (d *Dispatcher) newExecutor() (*executor.Executor, error) {
 		return x, err
 	}
 	d.conf.RegisterInProcess(x)
-	return x, jobs.Register(builtin{x, d.conf.Builtin}, jobs.Config{Service: withoutSecrets{d.service}})
+	return x, jobs.Register(builtin{x, d}, jobs.Config{Service: d.service})
 }
 
 // execute runs the control plane's own executor until ctx ends.
@@ -103,19 +103,4 @@ func (d *Dispatcher) execute(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-}
-
-// withoutSecrets is the service on which actions act. Permission to request an action is not
-// permission to read a secret, so no action submits a job with one. A rerun job keeps its own.
-type withoutSecrets struct{ entropy.Service }
-
-// Submit implements [entropy.Service].
-func (p withoutSecrets) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
-	for i := range subs {
-		if len(subs[i].Spec.Secrets) > 0 {
-			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
-				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
-		}
-	}
-	return p.Service.Submit(ctx, subs)
 }

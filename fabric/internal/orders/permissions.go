@@ -1,11 +1,16 @@
 package orders
 
 import (
+	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // ReservedNames cannot be used by bus clients: they stand for the control plane or an unknown client.
@@ -38,4 +43,29 @@ func (d *Dispatcher) MayAsk(who entropy.Principal, command string) error {
 	}
 	return entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of %s does not allow the command %s", t.Name, command).
 		WithHint("ask an admin for a token that does: entropy token create --role producer --command %s", command)
+}
+
+// forRequester runs a built-in command on behalf of whoever requested it. An action can wait for
+// long, so their permission is checked again.
+func (d *Dispatcher) forRequester(handle executor.Handler) executor.Handler {
+	return func(ctx context.Context, t *executor.Task) (any, error) {
+		a, err := d.service.Action(ctx, entropy.ActionID(t.ActionID()))
+		if err != nil {
+			return nil, fmt.Errorf("read the action: %w", err)
+		}
+		if !d.stillAllowed(&a.Action) {
+			return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: %s was removed, or may no longer request %s", a.Principal, a.Spec.Command)
+		}
+		return handle(rights.WithAction(ctx, &a.Action), t)
+	}
+}
+
+func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
+	if name, person := rights.User(a.Principal); person {
+		who, ok := d.conf.User(name)
+		return ok && rights.Requested(who, a) && d.MayAsk(who, a.Spec.Command) == nil
+	}
+	_, id, _ := strings.Cut(a.Principal, ":")
+	t, _ := d.tokens.Token(id) // rules and schedules have none
+	return !t.Revoked
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 const (
@@ -113,7 +114,7 @@ func (s *survey) approvals(ctx context.Context) error {
 	return eachPage(func(cursor string) (string, error) {
 		page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}, Limit: entropy.MaxBatch, Cursor: cursor})
 		for _, a := range page.Actions {
-			if s.tenant != "" && a.Principal != entropy.PrincipalFrom(ctx).String() {
+			if s.tenant != "" && !rights.Requested(entropy.PrincipalFrom(ctx), a) {
 				continue
 			}
 			if listed++; listed > maxOfKind {

@@ -44,7 +44,16 @@ type Config struct {
 	Poll time.Duration
 }
 
-type handlers struct{ Config }
+// dryRunner is a [Service] that can check jobs without creating them, as a control plane and its client can.
+type dryRunner interface {
+	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
+	Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkReply, error)
+}
+
+type handlers struct {
+	Config
+	dry dryRunner // nil if the service is none
+}
 
 // Register gives the handlers to an executor.
 func Register(to executor.Registry, conf Config) error {
@@ -55,7 +64,8 @@ func Register(to executor.Registry, conf Config) error {
 		conf.As = entropy.Principal{Role: entropy.RoleAdmin, Name: "executor"}
 	}
 	conf.Poll = cmp.Or(conf.Poll, 20*time.Second)
-	h := &handlers{conf}
+	h := &handlers{Config: conf}
+	h.dry, _ = conf.Service.(dryRunner)
 	const job, force = "job_id string default: the entity", "force boolean even if it succeeded"
 	const worker = "worker_id string default: the entity"
 	for command, x := range map[string]struct {
@@ -135,6 +145,9 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 		if job.State == entropy.Succeeded && !args.Force {
 			return nil, succeeded(job, "restarted")
 		}
+		if err := h.checkRetry(ctx, job.ID); err != nil {
+			return nil, err
+		}
 		return map[string]any{"would": "restart", "job_id": job.ID, "state": job.State, "cancel_first": !job.State.Terminal()}, nil
 	}
 	asked, err := h.Service.Action(ctx, entropy.ActionID(t.ActionID()))
@@ -147,6 +160,9 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 			return nil, succeeded(job, "restarted")
 		}
 		if !job.State.Terminal() {
+			if err := h.checkRetry(ctx, job.ID); err != nil { // do not cancel a job that cannot run again
+				return nil, err
+			}
 			if job, err = h.end(ctx, t, job.ID); err != nil {
 				return nil, err
 			}
@@ -163,6 +179,18 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 			return map[string]any{"job_id": first, "was": was, "new_job_id": job.ID, "restarted": true}, nil
 		}
 	}
+}
+
+// checkRetry returns why a retry of a job would be refused once the job has ended.
+func (h *handlers) checkRetry(ctx context.Context, id entropy.JobID) error {
+	if h.dry == nil {
+		return nil
+	}
+	reply, err := h.dry.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRetry, IDs: []entropy.JobID{id}, DryRun: true})
+	if err == nil && len(reply.Items) > 0 && reply.Items[0].Error != nil && reply.Items[0].Error.Code != entropy.CodeConflict {
+		return fmt.Errorf("job %s cannot run again: %w", id, reply.Items[0].Error)
+	}
+	return err
 }
 
 // successor submits a job that has ended anew, once: whoever asks again has the same one.
@@ -223,6 +251,9 @@ func (h *handlers) retry(ctx context.Context, t *executor.Task) (any, error) {
 		case job.State == entropy.Succeeded && !args.Force:
 			return nil, succeeded(job, "retried")
 		case t.DryRun():
+			if err := h.checkRetry(ctx, job.ID); err != nil {
+				return nil, err
+			}
 			return map[string]any{"would": "retry", "job_id": job.ID, "state": job.State}, nil
 		}
 		if job, err = h.successor(ctx, t, job.ID); err != nil {
@@ -265,10 +296,14 @@ func (h *handlers) submit(ctx context.Context, t *executor.Task) (any, error) {
 	if err := json.Unmarshal(args.Spec, &sub.Spec); err != nil {
 		return nil, executor.Invalidf("the spec: %w", err)
 	}
+	submit, would := h.Service.Submit, map[string]any{"would": "submit", "name": sub.Spec.Name, "command": sub.Spec.Command}
 	if t.DryRun() {
-		return map[string]any{"would": "submit", "name": sub.Spec.Name, "command": sub.Spec.Command}, nil
+		if h.dry == nil {
+			return would, nil
+		}
+		submit = h.dry.CheckSubmit
 	}
-	res, err := h.Service.Submit(ctx, []entropy.Submission{sub})
+	res, err := submit(ctx, []entropy.Submission{sub})
 	if err != nil {
 		return nil, fmt.Errorf("submit: %w", err)
 	}
@@ -277,6 +312,9 @@ func (h *handlers) submit(ctx context.Context, t *executor.Task) (any, error) {
 	}
 	if res[0].Error != nil {
 		return nil, fmt.Errorf("submit: %w", res[0].Error)
+	}
+	if t.DryRun() {
+		return would, nil
 	}
 	return map[string]any{"job_id": res[0].ID, "created": res[0].Created}, nil
 }

@@ -64,6 +64,9 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if spec.Tenant == "" {
+			warnOfUsedTenant(ctx, a, service, &t.TokenInfo)
+		}
 		server, err := a.Finder().Address()
 		if err != nil {
 			return err
@@ -168,6 +171,9 @@ func userSetCommand(a *cli.App) *cobra.Command {
 		}
 		if p, err = service.ChangeToken(ctx, p.ID, change); err != nil {
 			return err
+		}
+		if err := noteSchedules(ctx, a, service, p.Name, false); err != nil {
+			a.Notef("warning: cannot list the user's schedules: %v", err)
 		}
 		return a.One(p, func() error {
 			return a.Printf("%s  %s of tenant %s\n", cli.Printable(p.Name), p.Level, cli.Printable(p.Tenant))

@@ -21,18 +21,8 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 		return err
 	}
 	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
-	schedules, err := service.Schedules(ctx)
-	if err != nil {
+	if err := noteSchedules(ctx, a, service, user, true); err != nil {
 		return err
-	}
-	for i := range schedules {
-		if s := &schedules[i]; s.Author().Principal == principal || s.Principal == principal {
-			state := "paused"
-			if !s.Paused {
-				state = "still active; its owner is " + s.Author().Principal
-			}
-			a.Notef("schedule %s is %s", cmp.Or(s.QualifiedName, s.Name), state)
-		}
 	}
 	page, err := service.Jobs(ctx,
 		entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
@@ -59,4 +49,34 @@ func noteActions(ctx context.Context, a *cli.App, service cli.Client, principal 
 		}
 	}
 	return nil
+}
+
+// noteSchedules lists a user's paused schedules and, with active, the others too.
+func noteSchedules(ctx context.Context, a *cli.App, service cli.Client, user string, active bool) error {
+	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
+	schedules, err := service.Schedules(ctx)
+	for i := range schedules {
+		switch s := &schedules[i]; {
+		case s.Author().Principal != principal && s.Principal != principal:
+		case s.Paused:
+			a.Notef("schedule %s is paused", cmp.Or(s.QualifiedName, s.Name))
+		case active:
+			a.Notef("schedule %s is still active; its owner is %s", cmp.Or(s.QualifiedName, s.Name), s.Author().Principal)
+		}
+	}
+	return err
+}
+
+// warnOfUsedTenant warns if a new user's default tenant is not new.
+func warnOfUsedTenant(ctx context.Context, a *cli.App, service cli.Client, user *entropy.TokenInfo) {
+	jobs, noJobs := service.Jobs(ctx, entropy.JobFilter{Tenant: user.Tenant, Limit: 1})
+	secrets, noSecrets := service.Secrets(ctx)
+	tokens, noTokens := service.Tokens(ctx)
+	if len(jobs.Jobs) > 0 || slices.ContainsFunc(secrets, func(s entropy.SecretInfo) bool { return s.Tenant == user.Tenant }) ||
+		slices.ContainsFunc(tokens, func(t entropy.TokenInfo) bool { return t.ID != user.ID && t.Tenant == user.Tenant }) {
+		a.Notef("warning: tenant %s already exists, so this user gets its jobs, files, schedules and secrets; for a new one, run: "+
+			"entropy user set %s --tenant NAME", cli.Printable(user.Tenant), cli.Printable(user.Name))
+	} else if err := cmp.Or(noJobs, noSecrets, noTokens); err != nil {
+		a.Notef("warning: cannot check whether tenant %s already exists: %v", cli.Printable(user.Tenant), err)
+	}
 }

@@ -74,5 +74,5 @@ func isOwnDirectory(ctx context.Context, service cli.Client, j *entropy.Job) boo
 		return false
 	}
 	who, err := service.Session(ctx)
-	return err == nil && entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal
+	return err == nil && (who.Role == entropy.RoleJob || entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal)
 }

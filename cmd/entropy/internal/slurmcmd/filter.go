@@ -98,6 +98,8 @@ func (f *filter) selects(r *record) bool {
 // names, because two of them may have the same login name on different machines.
 func (f *filter) mine(r *record) bool {
 	switch me := &f.caller; {
+	case me.Role == entropy.RoleJob: // an actor sees only its own tree
+		return true
 	case me.Role == entropy.RolePerson && r.person() != "":
 		return r.person() == me.Name
 	case r.batch().User != "":

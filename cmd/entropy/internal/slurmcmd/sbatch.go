@@ -89,9 +89,7 @@ func (b *batchJob) submit(ctx context.Context, args []string) error {
 	}
 	err := b.prepareScript(ctx, args)
 	defer b.script.Close()
-	if err == nil && b.script.Options.Has("test-only") {
-		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cmp.Or(cli.Printable(strings.Join(b.script.Translation.Words, " ")), "none"))
-	} else if err == nil {
+	if err == nil {
 		err = b.deliver(ctx)
 	}
 	if b.a = a; b.id != "" && !b.script.Options.Has("quiet") {
@@ -121,17 +119,21 @@ func isMerged(a *cli.App) bool {
 
 // deliver submits the job. A mail address that the lab cannot deliver to does not keep it from running.
 func (b *batchJob) deliver(ctx context.Context) error {
-	service, result, err := submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore)
+	service, result, err := b.send(ctx)
 	if code := entropy.ErrorCode(err); b.mails && (code == entropy.CodeInvalid || code == entropy.CodeNotFound || code == entropy.CodeForbidden) {
 		refusal := entropy.AsError(err).Message
 		b.sub.Spec.Notify, b.sub.Spec.NotifyOn = "", ""
-		if service, result, err = submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore); err == nil {
+		if service, result, err = b.send(ctx); err == nil {
 			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md",
 				cli.Printable(strings.TrimSuffix(refusal, "; see docs/jobs/notifications.md")))
 		}
 	}
 	if err != nil {
 		return err
+	}
+	if b.script.Options.Has("test-only") {
+		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cmp.Or(cli.Printable(strings.Join(b.script.Translation.Words, " ")), "none"))
+		return nil
 	}
 	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
 	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
@@ -144,6 +146,22 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		b.a.Notef("when the job has ended, get its output and files with: entropy slurm fetch %s", b.ref)
 	}
 	return nil
+}
+
+// send submits the job or, with --test-only, asks the control plane whether it would accept it.
+func (b *batchJob) send(ctx context.Context) (service cli.Client, result entropy.SubmitResult, err error) {
+	if !b.script.Options.Has("test-only") {
+		return submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore)
+	}
+	if service, err = b.a.Connect(); err != nil {
+		return nil, result, err
+	}
+	_, err = cli.Patiently(ctx, b.a, func() ([]entropy.SubmitResult, error) { return service.CheckSubmit(ctx, []entropy.Submission{b.sub}) })
+	if err != nil && strings.Contains(err.Error(), `unknown parameter "dry_run"`) {
+		b.a.Notef("warning: the control plane is of an earlier release, so permissions and limits were not checked")
+		err = nil
+	}
+	return service, result, err
 }
 
 // wait waits for the job, fetches its files, and ends with its exit code: of an array, the highest.

@@ -45,6 +45,8 @@ func (b *batchJob) setEnvironment() error {
 		switch value := env[name]; {
 		case secret || name == "ENTROPY_TOKEN":
 			delete(env, name)
+		case b.inheritSecret(name, value):
+			delete(env, name)
 		case credential().MatchString(value):
 			b.a.Notef("%s is not exported, because it holds an Entropy token", cli.Printable(name))
 			delete(env, name)
@@ -61,6 +63,20 @@ func (b *batchJob) setEnvironment() error {
 	}
 	spec.Env = submit.Overlay(env, spec.Env)
 	return nil
+}
+
+// inheritSecret reports whether a variable holds a secret of the job in which sbatch runs. The new
+// job then gets a reference to the secret, so that the value is not stored.
+func (b *batchJob) inheritSecret(name, value string) bool {
+	if b.outer == nil || b.outer.Spec.Secrets[name] == "" || value != b.a.Env(name) {
+		return false
+	}
+	spec, ref := &b.sub.Spec, b.outer.Spec.Secrets[name]
+	if _, replaced := spec.Env[name]; !replaced {
+		spec.Secrets = submit.Overlay(map[string]string{name: ref}, spec.Secrets)
+		b.inform("%s is exported as the secret %s", cli.Printable(name), cli.Printable(ref))
+	}
+	return true
 }
 
 // environ returns this process's environment, without what belongs to Entropy or to a job that it runs in.

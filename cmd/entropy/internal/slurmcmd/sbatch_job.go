@@ -31,9 +31,10 @@ type batchJob struct {
 	brief bool          // a program reads the notes: leave out those that need no attention
 
 	script submit.BatchScript
-	text   []byte // of the script
-	dir    string // the working directory on this host
-	mails  bool   // the spec's notification comes from --mail-type
+	text   []byte       // of the script
+	dir    string       // the working directory on this host
+	mails  bool         // the spec's notification comes from --mail-type
+	outer  *entropy.Job // the job in which sbatch runs, if any
 	sub    entropy.Submission
 	files  submit.Files
 
@@ -139,7 +140,10 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
 		b.sub.Array.Replace = "\x01" // Slurm replaces nothing in the arguments
 	}
-	spec.AnyOf, spec.Batch = b.script.Translation.AnyOf, &entropy.Batch{User: loginName(b.a), Comment: b.script.Options["comment"], Variables: b.variables()}
+	if b.outer, err = outerJob(ctx, b.a); err != nil {
+		return err
+	}
+	spec.AnyOf, spec.Batch = b.script.Translation.AnyOf, &entropy.Batch{User: b.loginName(), Comment: b.script.Options["comment"], Variables: b.variables()}
 	for _, step := range []func() error{b.setFiles, b.setSignal, b.setLimits, b.setMail, b.setEnvironment,
 		func() error { return b.setSingleton(ctx) }, func() error { return b.place(ctx, chosen) }, spec.Validate} {
 		if err := step(); err != nil {
@@ -149,11 +153,32 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	return nil
 }
 
-func loginName(a *cli.App) string {
+// outerJob returns the job in which the command runs, or nil if there is none that the caller can see.
+func outerJob(ctx context.Context, a *cli.App) (*entropy.Job, error) {
+	id := entropy.JobID(a.Env("ENTROPY_JOB_ID"))
+	if id == "" {
+		return nil, nil
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	j, err := cli.Patiently(ctx, a, func() (*entropy.Job, error) { return service.Job(ctx, id) })
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return nil, nil
+	}
+	return j, err
+}
+
+// loginName returns the job's Slurm user. An actor submits for its owner, whatever account it runs as.
+func (b *batchJob) loginName() string {
+	if b.outer != nil && submit.InActor(b.a) {
+		return (&record{Job: b.outer}).user()
+	}
 	if u, err := user.Current(); err == nil {
 		return u.Username
 	}
-	return a.Env("USER")
+	return b.a.Env("USER")
 }
 
 // variables returns the SLURM_ variables that are known now.

@@ -1,0 +1,144 @@
+// Package admission is the one step through which every job comes in: by submit, clone, sbatch,
+// retry, a schedule, an action or an actor, and in their dry runs. It decides who acts, who owns
+// the job, which secrets, variables, files and other jobs it may use, and which limits apply.
+//
+// A call begins a [Request], and gets a [Ticket] for each job or array. Only a ticket yields the
+// command that creates a job, so a new way to make jobs cannot skip a check.
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/content"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// Gate admits jobs. It caches no decision, and is safe for concurrent use.
+type Gate struct {
+	Jobs     *jobdir.Directory
+	Records  rights.Records
+	Content  content.Manager
+	Disk     disk.Manager
+	Queued   *Queued
+	Policy   func() *entropy.Policy
+	LeaseTTL time.Duration
+
+	// These may be nil; see actors.Config.
+	User         func(name string) (entropy.Principal, bool)
+	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
+	CheckNotify  func(ctx context.Context, spec *entropy.JobSpec) error
+}
+
+// Request is one call that makes jobs. It is not safe for concurrent use.
+type Request struct {
+	gate    *Gate
+	who     entropy.Principal // whose rights apply
+	owner   string
+	scope   string
+	lineage *entropy.Lineage
+	actor   *entropy.Job
+	action  bool // the control plane's executor makes the call
+	firing  bool // a schedule makes the call
+	dryRun  bool
+	inputs  *content.Checker
+	records rights.Memo
+}
+
+// Owner returns the principal that owns the submitted jobs.
+func (r *Request) Owner() string { return r.owner }
+
+// Scope returns the namespace of the call's idempotency keys.
+func (r *Request) Scope() string { return r.scope }
+
+// Actor returns the parent of the submitted jobs if it is an actor, and otherwise nil.
+func (r *Request) Actor() *entropy.Job { return r.actor }
+
+// DryRun reports whether the call must create nothing.
+func (r *Request) DryRun() bool { return r.dryRun }
+
+// Begin finds out who makes a call.
+func (g *Gate) Begin(ctx context.Context, dryRun bool) (*Request, error) {
+	r := g.request(entropy.PrincipalFrom(ctx))
+	r.dryRun = dryRun
+	if a := rights.ActionFrom(ctx); a != nil {
+		return r, r.forAction(a)
+	}
+	if spawner := entropy.SpawnerFrom(ctx); spawner.JobID != "" {
+		return r, r.forParent(ctx, spawner)
+	}
+	return r, nil
+}
+
+func (g *Gate) request(who entropy.Principal) *Request {
+	r := &Request{gate: g, who: who, owner: who.String(), scope: who.String(), inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
+	if !who.Since.IsZero() { // a removed user of this name may have used the same keys
+		r.scope += fmt.Sprint(" ", who.Since.UnixMilli())
+	}
+	return r
+}
+
+// current returns the rights that a principal, as recorded at a time, has now. It reports false
+// for a user who has been removed. Other principals are not confined.
+func (g *Gate) current(principal string, at time.Time) (entropy.Principal, bool) {
+	name, person := rights.User(principal)
+	if !person || g.User == nil {
+		return entropy.Principal{}, true
+	}
+	who, ok := g.User(name)
+	return who, ok && rights.Is(who, principal, at)
+}
+
+// forAction makes the call with the rights of the user who requested an action.
+func (r *Request) forAction(a *entropy.Action) error {
+	who, ok := r.gate.current(a.Principal, a.CreatedAt)
+	if !ok {
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who requested the action, was removed", a.Principal)
+	}
+	if r.action, r.who = true, who; rights.WroteAction(who, a) { // an owner sees the variables
+		r.owner = a.Principal
+	}
+	return nil
+}
+
+// forParent links the jobs to the job that submits them. A job token must be live. Another
+// caller's claim to be a job is ignored unless it is true, and the caller may cancel that job.
+func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error {
+	parent, err := r.gate.Jobs.Journal.Job(ctx, spawner.JobID)
+	switch token := r.who.Role == entropy.RoleJob; {
+	case !token && entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return nil
+	case err != nil:
+		return err
+	case token:
+		r.owner, r.who.Tenant = parent.Principal, parent.TenantName()
+	case r.who.Within() != "" && r.who.Within() != parent.TenantName():
+		return nil
+	case !parent.Spec.Actor:
+		if parent.Holds(spawner.AssignmentID) {
+			r.lineage = &entropy.Lineage{Parent: parent.ID}
+		}
+		return nil
+	}
+	// A later job may get the ID of a pruned one, but must not get its children.
+	r.scope = fmt.Sprint("child ", parent.ID, " ", parent.Number, " ", parent.CreatedAt.UnixMilli())
+	r.actor, r.lineage = parent, &entropy.Lineage{Parent: parent.ID, Ancestors: append(slices.Clone(parent.Ancestors()), parent.ID)}
+	return parent.CheckAttempt(spawner.AssignmentID) // a job without its link would escape a cancel
+}
+
+// MayPrioritize refuses a user or an actor a priority above their limit. An operator may exceed it.
+func (g *Gate) MayPrioritize(ctx context.Context, priority int) error {
+	r, err := g.Begin(ctx, false)
+	if err == nil && r.who.Role == entropy.RoleJob {
+		err = r.actor.CheckChildPriority(priority)
+	}
+	if err != nil || r.who.Within() == "" {
+		return err
+	}
+	return g.Policy().CheckPriority(r.who.Within(), priority)
+}

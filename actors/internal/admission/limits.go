@@ -1,0 +1,100 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Reserve refuses new jobs that exceed their tenants' limits on priority, storage and queued jobs.
+// Otherwise it holds room for them, and makes their tickets valid. Call done once they are
+// recorded or refused. A dry run only checks.
+func (r *Request) Reserve(ctx context.Context, g *entropy.Group, tickets Tickets) (done func(), err error) {
+	if done, err = r.reserve(ctx, g, tickets, nil); err != nil { // a repeat needs no room
+		known, unread := r.gate.existing(ctx, g)
+		if unread != nil || len(known) == 0 {
+			return nil, cmp.Or(unread, err)
+		}
+		done, err = r.reserve(ctx, g, tickets, known)
+	}
+	for _, t := range tickets {
+		t.reserved = err == nil && !r.dryRun
+	}
+	return done, err
+}
+
+// existing returns the jobs and arrays of a group that are recorded already.
+func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.JobID]bool, error) {
+	ids, known := make([]entropy.JobID, len(group.Jobs)), make(map[entropy.JobID]bool)
+	for i := range ids {
+		ids[i] = group.Jobs[i].ID
+	}
+	states, err := g.Jobs.Journal.States(ctx, ids)
+	for id := range states {
+		known[id] = true
+	}
+	for i := 0; i < len(group.Arrays) && err == nil; i++ {
+		var old *entropy.Array
+		if old, err = g.Jobs.Array(ctx, group.Arrays[i].ID); old != nil {
+			known[old.ID] = true
+		}
+	}
+	return known, err
+}
+
+func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets, known map[entropy.JobID]bool) (func(), error) {
+	policy := r.gate.Policy()
+	var claims []claim
+	var held []func()
+	var last *entropy.JobSpec
+	var err error
+	add := func(id entropy.JobID, spec *entropy.JobSpec, jobs int) {
+		if known[id] || err != nil {
+			return
+		}
+		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 && (tickets[id] == nil || !tickets[id].replaces) {
+			claims = append(claims, claim{id, tenantOf(spec), jobs})
+		}
+		if last != nil && last.Array != nil && spec.Array != nil && last.Array.Of == spec.Array.Of && last.Project == spec.Project {
+			return // members share their files, which may be many
+		}
+		var settle func()
+		settle, err = r.charge(ctx, id, spec)
+		held, last = append(held, settle), spec
+	}
+	for i := range g.Jobs {
+		add(g.Jobs[i].ID, &g.Jobs[i].Spec, 1)
+	}
+	for _, a := range g.Arrays {
+		if a.Unmade() > 0 {
+			add(a.ID, &a.Spec, a.Unmade())
+		}
+	}
+	if err == nil && len(claims) > 0 {
+		if err = r.gate.Queued.take(claims, policy, r.dryRun); err == nil && !r.dryRun {
+			held = append(held, func() { r.gate.Queued.release(claims) })
+		}
+	}
+	done := func() {
+		for _, release := range held {
+			release()
+		}
+	}
+	if err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// charge checks a job's priority and charges its storage. Call done whatever the error.
+func (r *Request) charge(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec) (done func(), err error) {
+	if err := r.gate.Policy().CheckPriority(tenantOf(spec), spec.Priority); err != nil {
+		return func() {}, err
+	}
+	if r.dryRun {
+		return func() {}, r.gate.Disk.CheckJob(ctx, spec)
+	}
+	return r.gate.Disk.ChargeJob(ctx, id, spec)
+}

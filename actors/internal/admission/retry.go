@@ -1,0 +1,127 @@
+package admission
+
+import (
+	"context"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// labelRetriedBy records who retried a job that stays its owner's.
+const labelRetriedBy = "entropy.retried-by"
+
+// Retry is a job or an array that runs an old one again.
+type Retry struct {
+	Old     *entropy.Job
+	Array   *entropy.Job          // the array that the caller named, if any
+	Changes *entropy.RetryChanges // may be nil
+	Spec    *entropy.JobSpec      // of the new job; AdmitRetry applies the changes to it
+}
+
+// AdmitRetry checks a retry. A job belongs to the user who chose its code, because it runs with their
+// account and variables. So a retry keeps its owner, unless it changes the code or that user could
+// no longer submit it. Then it is the caller's job, and needs the caller's rights.
+func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
+	if r.who.Role == entropy.RoleJob { // the new job would be outside its tree
+		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
+	}
+	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {
+		return nil, rights.NotFound(within, "job", string(x.Old.ID))
+	}
+	x.Changes.Apply(x.Spec)
+	owner := x.Old.Principal
+	who, kept, err := r.ownerOf(ctx, x.Old)
+	if err == nil && changesCode(x.Changes) {
+		kept, err = false, r.checkChangedCode(ctx, x)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !kept {
+		who, owner = r.who, r.owner
+	}
+	r.noteCaller(x.Spec, owner)
+	t, err := r.issue(ctx, who, x.Spec, &Ticket{owner: owner, replaces: r.dryRun && Waits(x.Old)}, true)
+	if err != nil {
+		return nil, err
+	}
+	return t, t.refused
+}
+
+// ownerOf returns the rights of a job's owner, and whether they could still submit it.
+func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (entropy.Principal, bool, error) {
+	who, ok := r.gate.current(j.Principal, j.CreatedAt)
+	if ok && !who.Since.IsZero() {
+		first, err := rights.Submitted(ctx, &r.records, j)
+		if err != nil {
+			return who, false, err
+		}
+		ok = rights.Is(who, j.Principal, first.CreatedAt)
+	}
+	return who, ok && rights.CheckOwner(who, &j.Spec) == nil, nil
+}
+
+// noteCaller labels a retry with the caller, unless that is its owner or no label fits.
+func (r *Request) noteCaller(spec *entropy.JobSpec, owner string) {
+	if _, labeled := spec.Labels[labelRetriedBy]; owner == r.owner && !labeled {
+		return
+	}
+	labels := make(map[string]string, len(spec.Labels)+1)
+	maps.Copy(labels, spec.Labels)
+	if delete(labels, labelRetriedBy); owner != r.owner && len(labels) < entropy.MaxLabels {
+		labels[labelRetriedBy] = r.owner
+	}
+	if spec.Labels = labels; len(labels) == 0 {
+		spec.Labels = nil
+	}
+}
+
+// changesCode reports whether a retry runs code of the caller. A setup, a project and a variable
+// such as BASH_ENV all do; resources and timeouts do not.
+func changesCode(c *entropy.RetryChanges) bool {
+	return c != nil && (c.Setup != nil || c.Project != nil || len(c.Env) > 0)
+}
+
+// publicVariables are set by the control plane, and hold no secret.
+var publicVariables = []string{entropy.EnvIndex, entropy.EnvSchedule, entropy.EnvScheduledAt, entropy.EnvFiredBy}
+
+// checkChangedCode refuses to run the caller's code with variables or secrets that the caller
+// could not put into a new job.
+func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
+	var hidden []string
+	if !redact.SeesAll(r.who) && !rights.SetVariables(ctx, &r.records, r.who, x.Old) {
+		hidden = slices.DeleteFunc(slices.Collect(maps.Keys(x.Old.Spec.Env)), func(name string) bool { return slices.Contains(publicVariables, name) })
+	}
+	// Replacing the values is not enough for an array: a later retry combines the array's own
+	// variables with the setup and project of this one.
+	if array := x.Old.OriginalArray(); array != "" && len(hidden) > 0 {
+		return entropy.Errorf(entropy.CodeInvalid, "the environment variables of array %s are hidden because another user set them", array).
+			WithHint("retry it without --setup, --project and --env, or copy it with entropy clone and give each variable a value")
+	}
+	if err := rights.CheckOwner(r.who, x.Spec); err != nil {
+		return entropy.AsError(err).WithHint("retry it without --setup, --project and --env")
+	}
+	if err := hiddenError(slices.DeleteFunc(hidden, func(name string) bool { _, given := x.Changes.Env[name]; return given })); err != nil {
+		return err
+	}
+	if err := noneHidden(x.Changes.Env); err != nil || x.Array == nil {
+		return err
+	}
+	return r.checkInheritedCode(x)
+}
+
+// checkInheritedCode refuses to give new variables to code that another user's retry brought
+// into an array. The array itself still shows its own project and setup.
+func (r *Request) checkInheritedCode(x Retry) error {
+	foreign := x.Changes.Project == nil && !reflect.DeepEqual(x.Old.Spec.Project, x.Array.Spec.Project) ||
+		x.Changes.Setup == nil && !reflect.DeepEqual(x.Old.Spec.Setup, x.Array.Spec.Setup)
+	if len(x.Changes.Env) == 0 || !foreign || rights.Is(r.who, x.Old.Principal, x.Old.CreatedAt) {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeConflict, "%s changed the project or setup of array %s in retry %s, and that code would get your variables",
+		x.Old.Principal, x.Array.ID, x.Old.ID).WithHint("give your own with --project or --setup")
+}

@@ -1,0 +1,65 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// AdmitSchedule fills in the tenant of a schedule's job, and refuses a schedule whose every firing would be refused.
+func (g *Gate) AdmitSchedule(ctx context.Context, s *entropy.ScheduleSpec) error {
+	r := g.request(entropy.PrincipalFrom(ctx))
+	if len(s.Action) > 0 {
+		return rights.CheckAuthor(r.who, s)
+	}
+	subs, err := r.Admit(ctx, []entropy.Submission{{Spec: s.Job, Array: s.Array}})
+	if err != nil {
+		return err
+	}
+	s.Job = subs[0].Spec
+	if err := cmp.Or(subs[0].Ticket.Err(), g.Policy().CheckPriority(s.Tenant(), s.Job.Priority)); err != nil {
+		return err
+	}
+	for _, d := range s.Job.After {
+		up, err := g.Jobs.Find(ctx, d.Job)
+		if err != nil {
+			return err
+		}
+		if d.NeedsSuccess() && up.State.Terminal() && up.State != entropy.Succeeded {
+			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
+		}
+	}
+	return g.Disk.ChargeInputs(ctx, &s.Job, false)
+}
+
+// BeginFiring begins the request of a schedule. Whoever fires it, the job belongs to the user who
+// defined it, and has the rights that this user has now. It fails only if those no longer suffice.
+func (g *Gate) BeginFiring(s *entropy.Schedule) (*Request, error) {
+	author := s.Author()
+	who, ok := g.current(author.Principal, author.At)
+	name, person := rights.User(author.Principal)
+	if !ok || rights.CheckAuthor(who, &s.ScheduleSpec) != nil {
+		return nil, entropy.Errorf(entropy.CodeForbidden, "user %s, who owns schedule %s, was removed or may no longer run it", name, s.Name).
+			WithHint("take it over with: entropy schedule resume %s/%s", s.Tenant(), s.Name)
+	}
+	r := g.request(who)
+	if r.firing, r.owner = true, author.Principal; !person {
+		r.owner = entropy.Entity(entropy.KindSchedule, s.Name)
+	}
+	return r, nil
+}
+
+// MayTakeOver returns an error unless the caller could have defined a schedule. Its owner sees its variables.
+func MayTakeOver(who entropy.Principal, s *entropy.Schedule) error {
+	if err := rights.CheckAuthor(who, &s.ScheduleSpec); err != nil {
+		return entropy.AsError(err).WithHint("its owner may no longer run it; a user of tenant %s or an admin can take it over", s.Tenant())
+	}
+	if _, inAction := redact.Requests(s.Action); !redact.SeesAll(who) && (inAction || len(s.Job.Env) > 0) {
+		return entropy.Errorf(entropy.CodeForbidden, "the owner of schedule %s may no longer run it, and its environment variables are hidden", s.Name).
+			WithHint("first give each a value with entropy schedule update %s --env NAME=VALUE, or ask an admin to resume it", s.Name)
+	}
+	return nil
+}

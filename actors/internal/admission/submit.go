@@ -1,0 +1,180 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// Submission is a submission with its tenant filled in, and its ticket.
+type Submission struct {
+	entropy.Submission
+	Ticket *Ticket
+}
+
+// Admit checks the submissions of a call. A missing permission refuses the whole call. Other
+// problems are in the ticket of the submission that has them.
+func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submission, error) {
+	admitted, reached := make([]Submission, len(subs)), map[entropy.JobID]bool{"": true}
+	for i := range subs {
+		admitted[i].Submission = subs[i]
+		sub := &admitted[i].Submission
+		sub.Spec.Tenant = cmp.Or(sub.Spec.Tenant, r.who.Within())
+		if r.action && len(sub.Spec.Secrets) > 0 { // permission to request an action is not permission to read a secret
+			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
+				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
+		}
+		if err := cmp.Or(r.inherit(sub), noneHidden(sub.Spec.Env), r.checkReferences(ctx, &sub.Spec, subs, reached)); err != nil {
+			return nil, err
+		}
+		ticket, err := r.issue(ctx, r.who, &sub.Spec, &Ticket{owner: r.owner, lineage: r.lineage}, !r.dryRun || r.action)
+		if err != nil {
+			return nil, err
+		}
+		admitted[i].Ticket = ticket
+	}
+	return admitted, nil
+}
+
+// issue applies the checks that every job must pass, with the rights of who. Uploaded is false
+// in a dry run that has not sent its files.
+func (r *Request) issue(ctx context.Context, who entropy.Principal, spec *entropy.JobSpec, t *Ticket, uploaded bool) (*Ticket, error) {
+	if err := rights.CheckOwner(who, spec); err != nil {
+		return nil, err
+	}
+	ctx = entropy.WithPrincipal(ctx, who)
+	// A schedule keeps firing when a secret or a notification target is removed. Its job or the
+	// notification then fails, which its owner notices sooner than a skipped run.
+	if len(spec.Secrets) > 0 && r.gate.CheckSecrets != nil && !r.firing {
+		if err := r.gate.CheckSecrets(ctx, spec); err != nil {
+			return nil, err
+		}
+	}
+	t.refused = cmp.Or(spec.Validate(), r.gate.checkGrace(spec))
+	if t.refused == nil && spec.Notify != "" && !r.firing {
+		t.refused = r.gate.checkNotify(ctx, spec)
+	}
+	if t.refused == nil && uploaded {
+		t.refused = r.inputs.Check(ctx, spec)
+	}
+	return t, nil
+}
+
+// checkGrace refuses a job that its worker must stop before the lease can end, if it needs so
+// long to stop that a brief disconnection would stop it.
+func (g *Gate) checkGrace(spec *entropy.JobSpec) error {
+	if most := g.LeaseTTL / 3; spec.Disconnect.Worker == entropy.DisconnectStop && spec.Grace.D() > most {
+		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)",
+			spec.Grace, most).
+			WithHint("shorten the grace period, or raise the control plane's --lease-ttl")
+	}
+	return nil
+}
+
+func (g *Gate) checkNotify(ctx context.Context, spec *entropy.JobSpec) error {
+	if g.CheckNotify == nil {
+		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
+	}
+	return g.CheckNotify(ctx, spec)
+}
+
+// noneHidden refuses environment variables that were copied from another user's job.
+func noneHidden(env map[string]string) error {
+	var hidden []string
+	for name, value := range env {
+		if value == redact.Hidden {
+			hidden = append(hidden, name)
+		}
+	}
+	return hiddenError(hidden)
+}
+
+func hiddenError(names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s is hidden because another user set it", strings.Join(names, ", ")).
+		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
+}
+
+// checkReferences refuses a spec that names a job out of the caller's reach. Reached has the jobs that have passed.
+func (r *Request) checkReferences(ctx context.Context, spec *entropy.JobSpec, call []entropy.Submission, reached map[entropy.JobID]bool) error {
+	if r.who.Within() == "" {
+		return nil
+	}
+	for _, d := range append([]entropy.Dependency{{Job: spec.RetryOf}}, spec.After[:min(len(spec.After), entropy.MaxAfter)]...) {
+		if reached[d.Job] {
+			continue
+		}
+		j, err := r.gate.Jobs.Find(ctx, d.Job)
+		switch missing := entropy.ErrorCode(err) == entropy.CodeNotFound; {
+		case err != nil && !missing:
+			return err
+		case missing && creates(call, d.Job): // an existing job is never the caller's by name alone
+		case r.who.Role == entropy.RoleJob && (missing || j.ID != r.actor.ID && !j.DescendsFrom(r.actor)):
+			return entropy.Errorf(entropy.CodeNotFound, "job %.64s is not a descendant of job %s, whose token makes this request", d.Job, r.actor.ID)
+		case missing || j.TenantName() != r.who.Within():
+			return rights.NotFound(r.who.Within(), "job", string(d.Job))
+		}
+		reached[d.Job] = true
+	}
+	return nil
+}
+
+// creates reports whether an ID names a submission of a call, or a member of one, as in prep.1.
+func creates(call []entropy.Submission, id entropy.JobID) bool {
+	dot := strings.LastIndexByte(string(id), '.')
+	for i := range call {
+		if sub := &call[i]; sub.ID == id || dot > 0 && sub.ID == id[:dot] && sub.Array != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// inherit gives an actor's child its parent's tenant, and refuses one that would have more rights.
+func (r *Request) inherit(sub *entropy.Submission) error {
+	parent, spec := r.actor, &sub.Spec
+	if parent == nil {
+		return nil
+	}
+	spec.Tenant = cmp.Or(spec.Tenant, parent.Spec.Tenant)
+	if spec.Priority == 0 {
+		spec.Priority = min(0, parent.Spec.Priority)
+	}
+	switch {
+	case parent.CancelRequested:
+		return entropy.Errorf(entropy.CodeConflict, "job %s is being canceled, and cannot submit more jobs", parent.ID)
+	case len(r.lineage.Ancestors) > entropy.MaxDepth:
+		return entropy.Errorf(entropy.CodeTooLarge, "job %s is %d levels below its root, which is the limit; it cannot submit jobs", parent.ID, entropy.MaxDepth)
+	case tenantOf(spec) != parent.TenantName():
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
+			parent.ID, parent.TenantName(), spec.Tenant)
+	case spec.Console != nil && r.who.Role == entropy.RoleJob:
+		return entropy.Errorf(entropy.CodeForbidden,
+			"permission denied: the token of job %s cannot attach to a job, as entropy run does; submit the job and wait for it", parent.ID)
+	}
+	own := slices.Collect(maps.Values(parent.Spec.Secrets))
+	for _, name := range slices.Sorted(maps.Keys(spec.Secrets)) {
+		if !slices.Contains(own, spec.Secrets[name]) {
+			return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s does not have the secret %.200s, so its children cannot have it",
+				parent.ID, spec.Secrets[name])
+		}
+	}
+	if err := parent.CheckChildPriority(spec.Priority); err != nil || sub.Array == nil {
+		return err
+	}
+	if err := sub.Array.Validate(); err != nil || sub.Array.Len() <= entropy.MaxArray {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeTooLarge, "the array has %d members, but an actor can submit at most %d in one array", sub.Array.Len(), entropy.MaxArray)
+}
+
+func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }

@@ -1,0 +1,49 @@
+package admission
+
+import "github.com/entropy-fabric/entropy"
+
+// Ticket proves that a job, or an array with its members, has passed the checks of a [Request].
+type Ticket struct {
+	owner    string
+	lineage  *entropy.Lineage
+	refused  error
+	replaces bool // in a dry run: it takes the place of a waiting job, which is canceled first
+	reserved bool // it is within its tenant's limits, and this is no dry run
+}
+
+// OfArray returns the ticket for the members of a large array that are created after its admission.
+func OfArray(a *entropy.Array) *Ticket {
+	return &Ticket{owner: a.Principal, lineage: a.Lineage, reserved: true}
+}
+
+// Err returns why this job alone is refused, or nil.
+func (t *Ticket) Err() error { return t.refused }
+
+// Submit returns the command that creates a job. It panics unless [Request.Reserve] has accepted the ticket.
+func (t *Ticket) Submit(j *entropy.GroupJob, number uint64) entropy.Submit {
+	t.mustBeValid()
+	return entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Hold: j.Hold, Inherited: j.Inherited, Number: number, Principal: t.owner, Lineage: t.lineage}
+}
+
+// Own gives an array its owner and its parent. It panics like Submit.
+func (t *Ticket) Own(a *entropy.Array) {
+	t.mustBeValid()
+	a.Principal, a.Lineage = t.owner, t.lineage
+}
+
+func (t *Ticket) mustBeValid() {
+	if t == nil || !t.reserved || t.refused != nil {
+		panic("admission: a job is being created that was not admitted")
+	}
+}
+
+// Tickets are the tickets of a group, by the ID of the job or array.
+type Tickets map[entropy.JobID]*Ticket
+
+// Of returns the ticket of a job, or else of its array.
+func (ts Tickets) Of(j *entropy.GroupJob) *Ticket {
+	if t := ts[j.ID]; t != nil || j.Spec.Array == nil {
+		return t
+	}
+	return ts[j.Spec.Array.Of]
+}

@@ -1,0 +1,60 @@
+package actors
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
+)
+
+// loadGPUTime tells the plan for how long jobs have held GPUs in this week. Live leases it
+// knows.
+func (s *System) loadGPUTime(ctx context.Context, spent map[string]time.Duration) error {
+	week := entropy.WeekOf(s.clock.Now())
+	return s.cfg.Journal.EachPast(ctx, week, true, func(j *entropy.Job) error {
+		for i := range j.Attempts {
+			if j.Lease != nil && j.Lease.AssignmentID == j.Attempts[i].AssignmentID {
+				continue
+			}
+			for _, a := range j.Attempts[i].PerHost() {
+				gpus, from := a.Resources[entropy.ResourceGPU], a.AssignedAt
+				if gpus == 0 || a.EndedAt == nil || !a.EndedAt.After(week) {
+					continue
+				}
+				if from.Before(week) {
+					from = week
+				}
+				spent[j.TenantName()] += time.Duration(float64(a.EndedAt.Sub(from)) * float64(gpus) / float64(entropy.Unit))
+			}
+		}
+		return nil
+	})
+}
+
+// Tenants returns the tenants that have a limit, or anything at the moment, by name.
+func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
+	v, err := s.scheduler.Ask(ctx, scheduler.Uses{}).Await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	uses, policy := v.(map[string]entropy.TenantUse), s.policy.Load()
+	for tenant, n := range s.gate.Queued.Counts() {
+		u := uses[tenant]
+		u.Queued = n
+		uses[tenant] = u
+	}
+	if err := s.disk.Describe(ctx, uses); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(uses, func(_ string, u entropy.TenantUse) bool { return u == entropy.TenantUse{} })
+	names := slices.AppendSeq(slices.Collect(maps.Keys(uses)), maps.Keys(policy.Tenants))
+	slices.Sort(names)
+	list := make([]entropy.TenantInfo, 0, len(names))
+	for _, name := range slices.Compact(names) {
+		list = append(list, entropy.TenantInfo{Name: name, TenantPolicy: policy.Tenants[name], Use: uses[name]})
+	}
+	return list, nil
+}

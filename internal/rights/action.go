@@ -1,0 +1,34 @@
+package rights
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Requested reports whether who requested an action.
+func Requested(who entropy.Principal, a *entropy.Action) bool {
+	return Is(who, a.Principal, a.CreatedAt)
+}
+
+// WroteAction reports whether who wrote an action's arguments. Whoever replays a dead
+// letter or fires a schedule is the principal of a request that another user wrote; such a
+// request names its cause or its schedule.
+func WroteAction(who entropy.Principal, a *entropy.Action) bool {
+	var e entropy.Event
+	return Requested(who, a) && a.CausationID == "" && json.Unmarshal(a.Request, &e) == nil && e.Source.NS["schedule"] == ""
+}
+
+type actionKey struct{}
+
+// WithAction returns the context in which the control plane's own executor carries out an action.
+func WithAction(ctx context.Context, a *entropy.Action) context.Context {
+	return context.WithValue(ctx, actionKey{}, a)
+}
+
+// ActionFrom returns the action that was given to [WithAction], or nil.
+func ActionFrom(ctx context.Context) *entropy.Action {
+	a, _ := ctx.Value(actionKey{}).(*entropy.Action)
+	return a
+}

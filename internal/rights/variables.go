@@ -1,0 +1,86 @@
+package rights
+
+import (
+	"context"
+	"maps"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Records reads the jobs and schedules from which a job got its environment variables.
+type Records interface {
+	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
+	Schedule(ctx context.Context, name string, next int) (entropy.ScheduleInfo, error)
+}
+
+// maxRetries bounds the chain of retries that SetVariables follows.
+const maxRetries = 100
+
+// SetVariables reports whether who set all environment variables of a job: they submitted it, or
+// wrote its schedule, and made every retry that changed them. It is false if that is no longer known.
+func SetVariables(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) bool {
+	for n := 0; j.Spec.RetryOf != ""; n++ {
+		old, err := records.Job(ctx, j.Spec.RetryOf)
+		if err != nil || Newer(old, j) || n == maxRetries {
+			return false
+		}
+		if !maps.Equal(old.Spec.Env, j.Spec.Env) {
+			if own := owns(ctx, records, who, j); !own || len(old.Spec.Env) == 0 {
+				return own
+			}
+		}
+		j = old
+	}
+	name, scheduled := j.Spec.Labels[entropy.LabelSchedule]
+	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
+	_, fired := j.Spec.Env[entropy.EnvFiredBy]
+	if _, person := User(j.Principal); !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && person {
+		return owns(ctx, records, who, j)
+	}
+	// Earlier releases recorded the schedule, or whoever fired it, in place of its author. The
+	// job may be older than the current author's definition.
+	x, err := records.Schedule(ctx, j.TenantName()+"/"+name, 0)
+	if err == nil {
+		j, err = Submitted(ctx, records, j)
+	}
+	return err == nil && Is(who, x.Author().Principal, x.Author().At) && !j.CreatedAt.Before(x.Author().At)
+}
+
+func owns(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) bool {
+	if own := Is(who, j.Principal, j.CreatedAt); !own || who.Since.IsZero() {
+		return own
+	}
+	j, err := Submitted(ctx, records, j)
+	return err == nil && Is(who, j.Principal, j.CreatedAt)
+}
+
+// Submitted returns a job whose creation time is when j was submitted: j itself, or the array
+// of a member that may have been created later.
+func Submitted(ctx context.Context, records Records, j *entropy.Job) (*entropy.Job, error) {
+	if m := j.Spec.Array; m != nil && m.Index >= entropy.ArrayPiece {
+		return records.Job(ctx, m.Of)
+	}
+	return j, nil
+}
+
+// Memo reads each array once, because that counts its members. Use it for one request only, since
+// IDs can be reused. It is not safe for concurrent use.
+type Memo struct {
+	Records
+	arrays map[entropy.JobID]*entropy.Job
+}
+
+// Job implements [Records].
+func (m *Memo) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	if j := m.arrays[id]; j != nil {
+		return j, nil
+	}
+	j, err := m.Records.Job(ctx, id)
+	if err == nil && j.Array != nil {
+		if m.arrays == nil {
+			m.arrays = make(map[entropy.JobID]*entropy.Job)
+		}
+		m.arrays[id] = j
+	}
+	return j, err
+}
