@@ -94,3 +94,6 @@ func DiskOf(c *Control) entropy.DiskService { return c.system }
 
 // ResumerOf returns what continues uploads.
 func ResumerOf(c *Control) entropy.BlobResumer { return c.system }
+
+// JobToken returns the token of an actor's attempt.
+func JobToken(c *Control, held entropy.Held) (string, error) { return c.tokens.JobToken(held) }

@@ -147,6 +147,7 @@ type model struct {
 	dir     string
 	control *fabric.Control
 	stop    func()
+	options []func(*fabric.ControlConfig)
 
 	worker      entropy.WorkerService
 	incarnation uint64
@@ -163,8 +164,8 @@ type model struct {
 	backups map[string]*modelBackup // those that reported success, by name
 }
 
-func newModel(t *testing.T, seed uint64, dir, place string) *model {
-	m := &model{t: t, rand: rand.New(rand.NewPCG(seed, 32)), dir: dir, place: place, jobs: make(modelJobs),
+func newModel(t *testing.T, seed uint64, dir, place string, options ...func(*fabric.ControlConfig)) *model {
+	m := &model{t: t, rand: rand.New(rand.NewPCG(seed, 32)), dir: dir, place: place, options: options, jobs: make(modelJobs),
 		rules: make(map[string]entropy.RetentionRule), pins: make(map[entropy.JobID]bool), backups: make(map[string]*modelBackup)}
 	m.start()
 	t.Cleanup(func() { m.stop() })
@@ -182,13 +183,17 @@ func (m *model) must(err error) {
 
 func oneOf[T any](m *model, of ...T) T { return of[m.rand.IntN(len(of))] }
 
-func openModel(ctx context.Context, dir string) (*fabric.Control, error) {
-	return fabric.OpenControl(ctx, fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", LeaseTTL: 10 * time.Minute, NoDiscovery: true,
-		Bus: fabric.BusConfig{Off: true}, Analyzer: fabric.AnalyzerConfig{Off: true}})
+func openModel(ctx context.Context, dir string, options ...func(*fabric.ControlConfig)) (*fabric.Control, error) {
+	conf := fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", LeaseTTL: 10 * time.Minute, NoDiscovery: true,
+		Bus: fabric.BusConfig{Off: true}, Analyzer: fabric.AnalyzerConfig{Off: true}}
+	for _, set := range options {
+		set(&conf)
+	}
+	return fabric.OpenControl(ctx, conf)
 }
 
 func (m *model) open(dir string) *fabric.Control {
-	c, err := openModel(m.t.Context(), dir)
+	c, err := openModel(m.t.Context(), dir, m.options...)
 	m.must(err)
 	return c
 }
@@ -208,7 +213,8 @@ func (m *model) start() {
 
 func (m *model) register() {
 	m.worker = entropy.AsWorker(fabric.WorkerService(m.control), entropy.Principal{Role: entropy.RoleWorker, Name: "w", KeyHash: "key"})
-	r, err := m.worker.Register(m.t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key"})
+	r, err := m.worker.Register(m.t.Context(), entropy.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 8, KeyHash: "key",
+		Labels: map[string]string{entropy.LabelActors: "yes"}})
 	m.must(err)
 	m.incarnation, m.claims = r.Incarnation, 0
 }

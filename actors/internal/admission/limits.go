@@ -53,7 +53,10 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		if known[id] || err != nil {
 			return
 		}
-		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 && (tickets[id] == nil || !tickets[id].replaces) {
+		if t := tickets[id]; t != nil && t.replaces {
+			jobs = 0
+		}
+		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 {
 			claims = append(claims, claim{id, tenantOf(spec), jobs})
 		}
 		if last != nil && last.Array != nil && spec.Array != nil && last.Array.Of == spec.Array.Of && last.Project == spec.Project {

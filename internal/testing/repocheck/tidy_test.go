@@ -368,6 +368,26 @@ func TestSizeAndHabits(t *testing.T) {
 	y.done(t)
 }
 
+// proves S-1: in the control plane, only admission builds the command that creates a job
+func TestOnlyAdmissionCreatesJobs(t *testing.T) {
+	y := new(tidy)
+	y.parse(t)
+	for _, s := range y.sources {
+		if s.test || slices.Contains([]string{"admission", "sim", "explore"}, s.file.Name.Name) { // the last two are models
+			continue
+		}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if literal, ok := n.(*ast.CompositeLit); ok {
+				if name, ok := literal.Type.(*ast.SelectorExpr); ok && name.Sel.Name == "Submit" {
+					y.report(n.Pos(), "get this command from an admission.Ticket")
+				}
+			}
+			return true
+		})
+	}
+	y.done(t)
+}
+
 // sleeps returns where a file uses time.Sleep, or receives from time.After other than in a select
 // with another case. A file that imports synctest may do the latter, because its time is virtual.
 func sleeps(file *ast.File) (found []token.Pos) {
