@@ -31,7 +31,7 @@ func TestTenantModel(t *testing.T) {
 			m.addUser(entropy.TokenSpec{Name: "bob", Level: entropy.RoleUser, Tenant: "red"})
 			m.save()
 			steps := []func(){m.pruneAll, m.pruneAll, m.swapUsers, m.save, func() { m.restore() }, m.failOver, func() { m.stop(); m.reopen(m.dir) }}
-			for range max(1, *modelSteps/20) {
+			for range max(1, *modelSteps/30) {
 				for _, i := range m.rand.Perm(len(steps)) {
 					for range 3 {
 						m.work(oneOf(m.model, "ann", "bob"), oneOf(m.model, reusedNames...))

@@ -164,10 +164,14 @@ func TestSecretsAreNowhere(t *testing.T) {
 	if err != nil || ended(again.ID).State != entropy.Succeeded || readFile(t, filepath.Join(outside, "kept")) != "another" {
 		t.Errorf("after a change the job found %q %v", readFile(t, filepath.Join(outside, "kept")), err)
 	}
+	held, err := onlyResult(ann.Submit(ctx, []entropy.Submission{{Spec: again.Spec, Hold: true}}))
+	if err != nil {
+		t.Fatal(err)
+	}
 	if _, err := ann.RemoveSecret(ctx, "hf", ""); err != nil {
 		t.Fatal(err)
 	}
-	if again, err = ann.Retry(ctx, id, entropy.Operation{}); err != nil {
+	if again, err = ann.Release(ctx, held, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
 	if j := ended(again.ID); j.State != entropy.Failed || !strings.Contains(j.Message, "tenant ann has no secret hf") {

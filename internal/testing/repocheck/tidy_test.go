@@ -373,7 +373,7 @@ func TestOnlyAdmissionCreatesJobs(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)
 	for _, s := range y.sources {
-		if s.test || slices.Contains([]string{"admission", "sim", "explore"}, s.file.Name.Name) { // the last two are models
+		if s.test || slices.Contains([]string{"admission", "sim", "study", "healsim", "explore"}, s.file.Name.Name) { // the others are simulators
 			continue
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
