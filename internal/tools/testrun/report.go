@@ -40,10 +40,11 @@ type report struct {
 	passed  map[string]float64 // seconds, by name; subtests too
 	skipped map[string]string  // the reason, by name
 	failed  []string
+	reasons map[string][]string // the excerpt of a failed test's output, by name
 }
 
 func newReport(out io.Writer) *report {
-	return &report{out: out, passed: map[string]float64{}, skipped: map[string]string{}}
+	return &report{out: out, passed: map[string]float64{}, skipped: map[string]string{}, reasons: map[string][]string{}}
 }
 
 // follow runs a go test command and records its results.
@@ -114,7 +115,7 @@ func (r *report) record(e event, output string) {
 func (r *report) fail(name, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failed = append(r.failed, name)
+	r.failed, r.reasons[name] = append(r.failed, name), excerpt(output)
 	fmt.Fprint(r.out, output)
 }
 
@@ -172,7 +173,11 @@ func (r *report) print(took time.Duration) bool {
 	}
 	r.section("Slowest tests", slow)
 	r.section("Skipped", skipped)
-	r.section("Failed", r.failed)
+	var failed []string
+	for _, name := range r.failed {
+		failed = append(append(failed, name), r.reasons[name]...)
+	}
+	r.section("Failed", failed)
 	if deferred > 0 {
 		r.printf("\n%d tests need root, outside programs or downloads; make test-integration runs them.\n", deferred)
 	}

@@ -40,11 +40,32 @@ Skipped:
 
 Failed:
   fabric TestBroken
+    a_test.go:7: it broke
 
 Finished in 1m0s.
 2 passed, 1 failed, 2 skipped
 `
 	if out.String() != want {
 		t.Errorf("the report is:\n%s", &out)
+	}
+}
+
+func TestExcerpt(t *testing.T) {
+	const (
+		log   = "    process.go:37: entropy control wrote:\n        one\n        x.go:1: two\n"
+		round = "    a_test.go:5: round\n"
+	)
+	for name, c := range map[string]struct{ output, want string }{
+		"no message":   {"=== RUN   TestA\n--- FAIL: TestA (1s)\n", ""},
+		"process logs": {log + "    a_test.go:7: it broke\n        badly\n" + strings.Repeat(log, 20), "  a_test.go:7: it broke|    badly"},
+		"long message": {"    a_test.go:7: a\n" + strings.Repeat("        b\n", 9), "  a_test.go:7: a|    b|    b|    b"},
+		"long line":    {"    a_test.go:7: " + strings.Repeat("é", 999), "  a_test.go:7: " + strings.Repeat("é", 287)},
+		"panic":        {"panic: no\n\ngoroutine 1:\n\t/a.go:7 +0x1\n", "  panic: no"},
+		"many messages": {strings.Repeat(round, 20) + "    a_test.go:7: it broke\n", strings.Repeat("  a_test.go:5: round|", 4) + "  (13 more messages)|" +
+			strings.Repeat("  a_test.go:5: round|", 3) + "  a_test.go:7: it broke"},
+	} {
+		if got := strings.Join(excerpt(c.output), "|"); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Limits of an excerpt.
+const (
+	excerptEnds  = 4   // messages from the start, and as many from the end
+	excerptLines = 4   // of one message
+	excerptWidth = 300 // characters of one line
+)
+
+// messageStart matches the first line of a test's message or of a crash.
+var messageStart = regexp.MustCompile(`^(    \S+\.go:\d+: |panic: |fatal error: )`)
+
+// excerpt returns a failed test's own messages, shortened and indented. It omits the logs of
+// processes, which package testbed introduces with "COMMAND wrote:". The output of go test does
+// not distinguish t.Error from t.Log, so both appear.
+func excerpt(output string) []string {
+	var messages [][]string
+	room := 0 // for further lines of the last message
+	for line := range strings.Lines(output) {
+		switch text := strings.TrimSpace(line); {
+		case messageStart.MatchString(line) && !strings.HasSuffix(text, " wrote:"):
+			messages, room = append(messages, []string{fmt.Sprintf("  %.*s", excerptWidth, text)}), excerptLines-1
+		case !strings.HasPrefix(line, "        "):
+			room = 0
+		case room > 0 && text != "":
+			last := &messages[len(messages)-1]
+			*last, room = append(*last, fmt.Sprintf("    %.*s", excerptWidth, text)), room-1
+		}
+	}
+	if omitted := len(messages) - 2*excerptEnds; omitted > 1 {
+		messages = slices.Replace(messages, excerptEnds, excerptEnds+omitted, []string{fmt.Sprintf("  (%d more messages)", omitted)})
+	}
+	return slices.Concat(messages...)
+}
