@@ -264,8 +264,26 @@ func (c *checksum) is(p []byte) bool {
 	return c.s0 == binary.BigEndian.Uint32(p) && c.s1 == binary.BigEndian.Uint32(p[4:])
 }
 
+// rollbackSuffix names a database's rollback journal, which SQLite uses until a new database is in WAL mode.
+const rollbackSuffix = "-journal"
+
+// isSidecar reports whether SQLite keeps a file beside a database. Next to a copy from another
+// moment, such a file would damage the copy.
+func isSidecar(name string) bool {
+	return strings.HasSuffix(name, "-wal") || strings.HasSuffix(name, "-shm") || strings.HasSuffix(name, ".db"+rollbackSuffix)
+}
+
+// rollBack undoes a transaction that a crash left in a rollback journal. Until then, SQLite refuses
+// read-only connections. Its locks protect a transaction that is still running.
+func rollBack(path string) error {
+	if _, err := os.Stat(path + rollbackSuffix); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return checkpoint(context.Background(), path, "PASSIVE") // any read by a writable connection does it
+}
+
 // isDatabase reports whether a file is one of SQLite. Only those that are named so are
-// looked into.
+// looked into. It first recovers the file from a crash, which may leave it empty.
 func isDatabase(path string) (bool, error) {
 	if !strings.HasSuffix(path, ".db") {
 		return false, nil
@@ -276,6 +294,9 @@ func isDatabase(path string) (bool, error) {
 	}
 	if err != nil {
 		return false, err
+	}
+	if err := rollBack(path); err != nil {
+		return false, fmt.Errorf("recover %s: %w", path, err)
 	}
 	const magic = "SQLite format 3\x00"
 	head := make([]byte, len(magic))

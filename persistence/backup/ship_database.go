@@ -24,6 +24,32 @@ type tail struct {
 	*database             // the moment that was sent; nil before the first
 	spare     driver.Conn // of the moment before, for the next: opening one costs more than a round
 	tried     int64       // the length of the log when resetting it was last tried
+	released  version     // what was sent of a database that is not in WAL mode
+}
+
+// version identifies the content of a database that is not in WAL mode: each commit changes its header.
+type version struct {
+	file   *os.File
+	header [100]byte
+}
+
+func versionOf(file *os.File) version {
+	v := version{file: file}
+	_, _ = file.ReadAt(v.header[:], 0) // an unreadable header matches none that was sent
+	return v
+}
+
+// releaseUnlessWAL ends the read transaction on a database that is not in WAL mode, such as a new
+// one. There a reader blocks all writers, including the one that would turn WAL mode on.
+func (t *tail) releaseUnlessWAL() error {
+	const readVersion, wal = 19, 2 // see https://sqlite.org/fileformat2.html#file_format_version_numbers
+	sent := versionOf(t.main)
+	if sent.header[readVersion] == wal {
+		return nil
+	}
+	err := t.close()
+	t.released = sent
+	return err
 }
 
 func (t *tail) close() (err error) {
@@ -52,11 +78,17 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 	if err != nil {
 		return err
 	}
+	if t.database == nil && t.released == versionOf(file) {
+		return nil
+	}
 	if t.database == nil || t.main != file { // or it was replaced
 		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal {
 			return errors.Join(err, t.close()) // it is being created
 		}
-		return errors.Join(t.close(), s.compare(ctx, t, path, rel))
+		if err := errors.Join(t.close(), s.compare(ctx, t, path, rel)); err != nil {
+			return err
+		}
+		return t.releaseUnlessWAL()
 	}
 	if !t.moved(path) {
 		return nil

@@ -18,7 +18,7 @@ import (
 
 // without reports whether a file or directory is not sent.
 func (s *Ship) without(rel string) bool {
-	return slices.Contains(s.Without, rel) || strings.HasPrefix(rel, scratchPrefix) || strings.HasSuffix(rel, "-wal") || strings.HasSuffix(rel, "-shm")
+	return slices.Contains(s.Without, rel) || strings.HasPrefix(rel, scratchPrefix) || isSidecar(rel)
 }
 
 func (s *Ship) withoutParents(rel string) bool {

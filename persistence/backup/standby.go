@@ -70,8 +70,9 @@ func Stamps(dir string) (all []Stamp, err error) {
 	return all, err
 }
 
+// unfinished reports whether a standby must discard a file. Earlier releases sent rollback journals.
 func unfinished(name string) bool {
-	return strings.HasSuffix(name, anewSuffix) || strings.HasSuffix(name, aheadSuffix)
+	return strings.HasSuffix(name, anewSuffix) || strings.HasSuffix(name, aheadSuffix) || strings.HasSuffix(name, ".db"+rollbackSuffix)
 }
 
 // writeState replaces the state file. A power cut leaves the old one or the new one.

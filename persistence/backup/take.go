@@ -347,7 +347,7 @@ func (c *Config) otherFiles() (files []string, err error) {
 			if e.IsDir() {
 				return fs.SkipDir
 			}
-		case e.Type().IsRegular() && !c.isMain(rel) && !strings.HasSuffix(rel, "-wal") && !strings.HasSuffix(rel, "-shm"):
+		case e.Type().IsRegular() && !c.isMain(rel) && !isSidecar(rel):
 			files = append(files, rel)
 		}
 		return nil
