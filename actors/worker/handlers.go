@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -209,6 +210,7 @@ func (r *handlerRun) main() {
 	ended := time.Now()
 	x.Completion.FinishedAt = ended.UTC()
 	x.Completion.Usage = &entropy.Usage{Wall: entropy.Duration(ended.Sub(began))}
+	joblog.Seal(&x, run.dir, r.item.MaxLog, r.item.SpoolsOutput)
 	r.h.ended.put(x)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -122,6 +123,7 @@ func (r *run) main() {
 	if u := x.Completion.Usage; u != nil {
 		u.Wall = entropy.Duration(ended.Sub(began))
 	}
+	joblog.Seal(&x, r.dir, r.item.MaxLog, r.item.SpoolsOutput)
 	r.removeTemp()
 	r.exit()
 	r.e.finish(r, x)

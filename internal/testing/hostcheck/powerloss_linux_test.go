@@ -66,6 +66,30 @@ func (p *pairLab) pairing(host string) int {
 	return r.Pairing
 }
 
+// outputSurvives cuts the power when only the worker knows that two jobs have succeeded. Their
+// output is in log files: one is too long for the spool, and the other job has run for too long.
+func (p *pairLab) outputSurvives() {
+	lengths := []int{3, 5000}
+	for _, n := range lengths {
+		p.until(`entropy submit --id lines%d -- sh -c 'echo 1; until test -e $0/go; do sleep 0.05; done; seq 2 %[1]d' $PWD`, n)
+		p.until("entropy logs lines%d | grep -x 1", n)
+	}
+	p.kill("a", "b")
+	p.Sh("touch go")
+	for _, n := range lengths {
+		p.until(`grep -a '"exit":{"completion":{[^}]*"lines%d"' w1/worker-state/spool.log`, n)
+	}
+	p.Sh("sync w1/worker-state/spool.log")
+	p.losePower()
+	p.up(poweredHosts...)
+	p.paired()
+	for _, n := range lengths {
+		if out, err := p.try("entropy wait lines%d && seq %[1]d >want && entropy logs lines%[1]d 2>/dev/null | cmp - want", n); err != nil {
+			p.Errorf("the output of %d lines is incomplete: %s", n, out)
+		}
+	}
+}
+
 // All hosts lose power and their unflushed data under load: while paired, and after each record
 // of a failover and of the next pairing. Nothing acknowledged is lost, and one plane serves.
 func unflushedDataLost(t *testing.T) {
@@ -109,4 +133,5 @@ func unflushedDataLost(t *testing.T) {
 		p.has(id)
 	}
 	finish()
+	p.outputSurvives()
 }

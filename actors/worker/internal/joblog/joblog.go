@@ -1,0 +1,59 @@
+// Package joblog makes a job's output as durable as its exit.
+package joblog
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
+)
+
+// maxSpooled bounds a stream that is copied into the exit, in bytes.
+const maxSpooled = 4 << 10
+
+// Seal keeps a power cut from leaving a success without its output. Call it before the exit is
+// spooled. If maySpool is true, it copies short streams into the exit, which costs no extra flush.
+// It flushes the log files of the others. Limit is that of the logs.
+func Seal(x *spool.Exit, dir workspace.Dir, limit int64, maySpool bool) {
+	if x.Completion.Outcome != entropy.OutcomeSucceeded || x.Stdout+x.Stderr == 0 {
+		return
+	}
+	var short entropy.Attachment
+	if x.Output != nil {
+		short = *x.Output
+	}
+	seal := func(stream string, size int64, spooled []byte) []byte {
+		if int64(len(spooled)) == size {
+			return spooled
+		}
+		log := longlog.Log{Name: dir.Log(stream), Limit: limit}
+		if maySpool && size <= maxSpooled {
+			whole := make([]byte, size)
+			if n, from, err := log.ReadAt(whole, 0); err == nil && from == 0 && n == len(whole) {
+				return whole
+			}
+		}
+		_ = flush(log) // if output is lost after all, its upload leaves a note
+		return nil
+	}
+	short.Stdout, short.Stderr = seal(workspace.Stdout, x.Stdout, short.Stdout), seal(workspace.Stderr, x.Stderr, short.Stderr)
+	if len(short.Stdout)+len(short.Stderr) > 0 {
+		x.Output = &short
+	}
+}
+
+// flush writes a log, its name and the name of its workspace to the disk.
+func flush(log longlog.Log) error {
+	f, err := os.Open(log.Name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	dir := filepath.Dir(log.Name)
+	return errors.Join(f.Sync(), log.Sync((*os.File).Sync), atomicfile.SyncDir(dir), atomicfile.SyncDir(filepath.Dir(dir)))
+}
