@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -41,7 +42,9 @@ func ringSum() (sum int) {
 // threeHosts makes three hosts with a worker each.
 func threeHosts(t *testing.T) *hosts {
 	t.Helper()
-	h := newHosts(t, "PROFILE=fast")
+	// Only the lease ends a host: the faster gossip profiles take a stall of a few seconds for a death.
+	h := newHosts(t, "PROFILE=wan")
+	h.ttl = await.Scaled(h.ttl)
 	h.host("ctl", "br0 10.77.0.1/24")
 	h.control()
 	for i := range 3 {
