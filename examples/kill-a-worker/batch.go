@@ -15,10 +15,10 @@ import (
 )
 
 // script is the whole job: hash each file of a package, count its lines,
-// compress it. What it leaves in its scratch directory are the job's artifacts. It
-// pauses, so that a worker has several in hand at once when it is killed, on a quick machine and on a busy one.
+// compress it. What it leaves in its scratch directory are the job's artifacts. While the
+// gate directory $2 exists, the job waits for its own file there. So the demo decides which jobs end before a kill.
 const script = `set -eu
-sleep 1
+while [ -d "$2" ] && [ ! -e "$2/$ENTROPY_ASSIGNMENT_ID" ]; do sleep 0.2; done
 out=$PWD
 cd "$1"
 find . -maxdepth 1 -type f | LC_ALL=C sort > "$out/files"
@@ -73,20 +73,16 @@ func packages(ctx context.Context, limit int) ([]string, error) {
 	return dirs[:min(limit, len(dirs))], nil
 }
 
-// reserve returns how many jobs of a batch are held until the worker has been killed. However
-// long that takes, work is then left to run while the control plane is dead.
-func reserve(jobs int) int { return jobs / 5 }
-
-// submit submits one job for each folder and returns their IDs, in order. The last ones are held.
-func submit(ctx context.Context, service entropy.Service, dirs []string) ([]entropy.JobID, error) {
+// submit submits one job for each folder and returns their IDs, in order.
+func submit(ctx context.Context, service entropy.Service, dirs []string, gate string) ([]entropy.JobID, error) {
 	subs := make([]entropy.Submission, len(dirs))
 	ids := make([]entropy.JobID, len(dirs))
 	for i, dir := range dirs {
 		_, name, _ := strings.Cut(dir, "/src/")
 		ids[i] = entropy.JobID(entropy.NewID())
-		subs[i] = entropy.Submission{ID: ids[i], Hold: i >= len(dirs)-reserve(len(dirs)), Spec: entropy.JobSpec{
+		subs[i] = entropy.Submission{ID: ids[i], Spec: entropy.JobSpec{
 			Name:      name,
-			Command:   []string{"sh", "-c", script, "index", dir},
+			Command:   []string{"sh", "-c", script, "index", dir, gate},
 			Artifacts: []string{manifestName, linesName, archiveName},
 		}}
 	}

@@ -31,6 +31,7 @@ type demo struct {
 	witness  witness.Witness
 
 	victimSpool string // file
+	gate        string // the directory that makes jobs wait; see script
 }
 
 // readyWithin is when the demonstration gives up on nodes that do not come up.
@@ -39,11 +40,17 @@ const readyWithin = 3 * time.Minute
 // slots is how many jobs each worker runs at once.
 const slots = "6"
 
+// minJobs is the smallest batch that fills the slots of all workers.
+const minJobs = 20
+
 // play is the demonstration, act by act.
 func (d *demo) play(ctx context.Context) error {
 	dirs, err := packages(ctx, d.jobs)
 	if err != nil {
 		return err
+	}
+	if len(dirs) < minJobs {
+		return fmt.Errorf("-jobs must be at least %d, to keep all workers busy", minJobs)
 	}
 	d.progress = newProgress(os.Stdout, len(dirs))
 	if err := d.raise(ctx); err != nil {
@@ -54,7 +61,7 @@ func (d *demo) play(ctx context.Context) error {
 	go d.progress.watch(watching, d.client)
 
 	d.progress.say("a control plane and %d workers run; submitting %d jobs, one for each package of the standard library", 1+len(d.others), len(dirs))
-	ids, err := submit(ctx, d.client, dirs)
+	ids, err := d.begin(ctx, dirs)
 	if err != nil {
 		return err
 	}
@@ -88,7 +95,8 @@ func (d *demo) raise(ctx context.Context) error {
 		return err
 	}
 	d.control = d.lab.add(d.entropy, "control", func(dir string) []string {
-		return []string{"control", "--data", dir, "--listen", address}
+		// The victim's spooled result must still count, however long its restart takes.
+		return []string{"control", "--data", dir, "--listen", address, "--lease-ttl", "10m", "--no-gossip"}
 	})
 	if err := d.control.start(); err != nil {
 		return err
@@ -188,19 +196,29 @@ func (d *demo) ready(ctx context.Context, check func() error) error {
 	}
 }
 
-// wreck kills a worker, then the control plane, and starts both again.
+// begin runs the first few jobs to their end. Then it closes the gate and submits the others.
+func (d *demo) begin(ctx context.Context, dirs []string) ([]entropy.JobID, error) {
+	first, err := submit(ctx, d.client, dirs[:len(dirs)/16], "")
+	if err != nil {
+		return nil, err
+	}
+	if err := d.progress.until(ctx, len(first)); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, d.control.tail())
+	}
+	// Under root, jobs run as other users, who may be unable to enter $TMPDIR.
+	if d.gate, err = os.MkdirTemp("/tmp", "entropy-demo-gate-"); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(d.gate, 0o711); err != nil {
+		return nil, err
+	}
+	rest, err := submit(ctx, d.client, dirs[len(first):], d.gate)
+	return append(first, rest...), err
+}
+
+// wreck kills a worker, then the control plane, starts both again, and opens the gate.
 func (d *demo) wreck(ctx context.Context) error {
-	if err := d.progress.until(ctx, d.progress.total/32); err != nil {
-		return fmt.Errorf("%w\n%s", err, d.control.tail())
-	}
 	if err := d.strike(ctx); err != nil {
-		return err
-	}
-	done, held := d.progress.succeeded(), d.witness.Jobs[d.progress.total-reserve(d.progress.total):]
-	if _, err := d.client.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRelease, IDs: held}); err != nil {
-		return err
-	}
-	if err := d.progress.until(ctx, done+d.progress.total/32); err != nil {
 		return err
 	}
 	if err := d.killControl(ctx); err != nil {
@@ -215,7 +233,7 @@ func (d *demo) wreck(ctx context.Context) error {
 		return err
 	}
 	d.progress.say("worker %s is started again, on the disk it left behind", d.victim.name)
-	return nil
+	return os.RemoveAll(d.gate)
 }
 
 // shutDown stops every node in order: workers first, so that they can say goodbye.

@@ -72,6 +72,7 @@ func run(ctx context.Context, c config) (err error) {
 // keeps after a failure.
 func (d *demo) cleanUp(failure error) error {
 	left, err := d.lab.clear()
+	err = errors.Join(err, os.RemoveAll(d.gate))
 	if d.link != nil {
 		d.link.close()
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -15,102 +17,62 @@ import (
 )
 
 const (
-	// wantRunning and wantFinished are what the victim must hold when it dies.
-	wantRunning  = 2
-	wantFinished = 1
-	// spare is how many more jobs it must run when the kill begins: some may end
-	// by themselves before it reaches them.
-	spare = 1
-	// strikes is how often the moment is sought before the demonstration fails.
-	strikes = 20
-	// cutFor is how long one search lasts with the cable cut. It must not cost the
-	// victim its leases, of 15 s.
-	cutFor = 5 * time.Second
+	// wantRunning is how many jobs the victim must run when it dies.
+	wantRunning = 2
 	// look is the pause between two looks at the spool.
-	look = 5 * time.Millisecond
+	look = 20 * time.Millisecond
 )
 
-// strike kills the victim at a moment when it runs at least two jobs and has a
-// finished result that nobody else knows. To get there it cuts the victim's
-// cable, so that what finishes stays in its spool; if the jobs do not play along
-// the cable is mended and the search begins again.
+// strike kills the victim while it runs at least two jobs and has an unreported result. To get
+// there, it cuts the victim's cable and lets one job through the gate.
 func (d *demo) strike(ctx context.Context) error {
-	for range strikes {
-		if err := d.busy(ctx); err != nil {
-			return err
-		}
-		d.link.cut()
-		if found, err := d.moment(ctx); found || err != nil {
-			return err
-		}
-		d.link.mend()
-	}
-	return fmt.Errorf("the victim never ran %d jobs with a finished result in its spool, in %d tries", wantRunning, strikes)
-}
-
-// busy waits until the victim runs more jobs than it must run when it dies. A machine
-// that is busy itself may never start so many at once: from the middle of the batch on
-// fewer will do.
-func (d *demo) busy(ctx context.Context) error {
-	released := d.progress.total - reserve(d.progress.total)
-	for {
-		running, _, err := readSpool(ctx, d.victimSpool)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		more := spare
-		if d.progress.succeeded() > released/2 {
-			more = 0
-		}
-		if len(running) > wantRunning+more {
-			return nil
-		}
-		if d.progress.succeeded() == released {
-			return fmt.Errorf("the batch was over before the victim ran %d jobs at once", wantRunning+1)
-		}
-		if err := pause(ctx, look); err != nil {
-			return err
-		}
-	}
-}
-
-// moment looks for the moment to strike while the cable is cut, and strikes. A
-// result that was in the spool right after the cut may have been reported before
-// it; one that comes later cannot have been.
-func (d *demo) moment(ctx context.Context) (bool, error) {
-	_, before, err := readSpool(ctx, d.victimSpool)
+	jobs, err := d.busy(ctx, d.victim, wantRunning+1)
 	if err != nil {
-		return false, err
+		return err
 	}
-	for deadline := time.Now().Add(cutFor); time.Now().Before(deadline); {
-		running, finished, err := readSpool(ctx, d.victimSpool)
-		if err != nil {
-			return false, err
+	d.link.cut()
+	if err := d.finish(ctx, d.victim, jobs[0]); err != nil {
+		return err
+	}
+	d.witness.Spooled = jobs[:1]
+	all, err := d.lab.processes()
+	if err != nil {
+		return err
+	}
+	return d.killVictim(ctx, below(all, d.victim.dir))
+}
+
+// busy waits until at least n jobs of a worker wait at the gate, and returns them.
+func (d *demo) busy(ctx context.Context, m *machine, n int) ([]witness.Seen, error) {
+	for {
+		running, _, err := readSpool(ctx, spoolOf(m))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
 		}
-		if len(running) < wantRunning+spare {
-			return false, nil
-		}
-		d.witness.Spooled = nil
-		for _, h := range finished {
-			if !slices.ContainsFunc(before, func(b entropy.Held) bool { return b.AssignmentID == h.AssignmentID }) {
-				d.witness.Spooled = append(d.witness.Spooled, seen(h))
-			}
-		}
-		if len(d.witness.Spooled) >= wantFinished {
-			all, err := d.lab.processes()
-			if err != nil {
-				return false, err
-			}
-			doomed := below(all, d.victim.dir)
-			if len(living(running, doomed)) >= wantRunning+spare {
-				return true, d.killVictim(ctx, doomed)
-			}
+		all, err := d.lab.processes()
+		if jobs := living(running, all); err != nil || len(jobs) >= n {
+			return jobs, err
 		}
 		if err := pause(ctx, look); err != nil {
-			return false, err
+			return nil, fmt.Errorf("wait for %s to run %d jobs: %w", m.name, n, err)
 		}
 	}
-	return false, nil
+}
+
+// finish lets a job through the gate, and waits until its result is in its worker's spool.
+func (d *demo) finish(ctx context.Context, m *machine, job witness.Seen) error {
+	if err := os.WriteFile(filepath.Join(d.gate, string(job.AssignmentID)), nil, 0o644); err != nil {
+		return err
+	}
+	for {
+		_, finished, err := readSpool(ctx, spoolOf(m))
+		if err != nil || slices.ContainsFunc(finished, func(h entropy.Held) bool { return h.AssignmentID == job.AssignmentID }) {
+			return err
+		}
+		if err := pause(ctx, look); err != nil {
+			return fmt.Errorf("wait for %s to finish job %s: %w", m.name, job.JobID, err)
+		}
+	}
 }
 
 // living returns those of the assignments that have a process among the given
@@ -177,43 +139,25 @@ func assignments(processes []harness.Process) map[entropy.AssignmentID]bool {
 }
 
 // killControl kills the control plane while the other workers run jobs, and
-// waits until one of them has finished something that it cannot report.
+// waits until each of them has finished something that it cannot report.
 func (d *demo) killControl(ctx context.Context) error {
-	for running := 0; running == 0; {
-		for _, m := range d.others {
-			jobs, _, err := readSpool(ctx, spoolOf(m))
-			if err != nil {
-				return err
-			}
-			running += len(jobs)
-		}
-		if err := pause(ctx, look); err != nil {
+	for _, m := range d.others {
+		jobs, err := d.busy(ctx, m, 1)
+		if err != nil {
 			return err
 		}
+		d.witness.Waiting = append(d.witness.Waiting, jobs[0])
 	}
 	if err := d.lab.kill(nil, d.control); err != nil {
 		return err
 	}
 	d.progress.say("kill -9 of the control plane, with %d of %d jobs done; the workers go on", d.progress.succeeded(), d.progress.total)
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
-		d.witness.Waiting = nil
-		for _, m := range d.others {
-			_, finished, err := readSpool(ctx, spoolOf(m))
-			if err != nil {
-				return err
-			}
-			for _, h := range finished {
-				d.witness.Waiting = append(d.witness.Waiting, seen(h))
-			}
-		}
-		if len(d.witness.Waiting) > 0 {
-			return nil
-		}
-		if err := pause(ctx, look); err != nil {
+	for i, m := range d.others {
+		if err := d.finish(ctx, m, d.witness.Waiting[i]); err != nil {
 			return err
 		}
 	}
-	return errors.New("no worker finished a job while the control plane was dead")
+	return nil
 }
 
 // pause waits for d, or until ctx ends.
