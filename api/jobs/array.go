@@ -37,7 +37,7 @@ const (
 	MaxArray       = 10_000    // members of an array that is made at once; a larger one has an [ArrayRest], and no lines
 	ArrayPiece     = 1000      // members of a larger array that are made at a time
 	MaxGroup       = 20_000    // jobs that one call makes, members included
-	MaxGroupSize   = 64 << 20  // bytes of their specs together
+	MaxGroupSize   = 64 << 20  // bytes of their specs together; what the members of an array share counts once
 	DefaultReplace = "{}"
 )
 

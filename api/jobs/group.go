@@ -47,6 +47,8 @@ type Group struct {
 	Arrays []*Array                    // in the order of the submissions
 	ids    map[core.JobID]bool         // of jobs and arrays
 	after  map[core.JobID][]core.JobID // by submission: those of the group it waits for
+
+	expanded int // see maxExpanded
 }
 
 // NewGroup checks submissions, each with its ID, and lays out their arrays. It
@@ -118,7 +120,6 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 		return 0, err
 	}
 	g.Arrays = append(g.Arrays, a)
-	each := specSize(&s.Spec)
 	made := a.Count
 	if made > MaxArray {
 		made, a.Rest = ArrayPiece, &ArrayRest{Count: a.Count - ArrayPiece, Replace: s.Array.Replace, Held: s.Hold}
@@ -127,9 +128,8 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 			return 0, err
 		}
 	}
-	if each*made > MaxGroupSize {
-		return 0, core.Errorf(core.CodeTooLarge, "%d members with specs of %d bytes each exceed %d MiB in total", a.Count, each, MaxGroupSize>>20).
-			WithHint("pass large data with --input")
+	if size, err = g.weigh(a, made); err != nil {
+		return 0, err
 	}
 	for i := range made {
 		id, spec := s.Array.member(s.ID, &s.Spec, i)
@@ -143,9 +143,33 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 		if err := g.AddJob(GroupJob{ID: id, Hash: hash, Spec: spec, Hold: s.Hold, From: from}); err != nil {
 			return 0, err
 		}
-		size += each + len(spec.Env[EnvLine])
+		size += len(spec.Env[EnvLine])
 	}
 	return size, nil
+}
+
+// maxExpanded bounds the bytes of the members' full specs, which are in memory during a call.
+const maxExpanded = MaxGroupSize * (MaxArray / ArrayPiece)
+
+// weigh returns the bytes that the specs of an array and its first members take in the journal.
+// An array that expands lazily has the limit of the largest one that does not.
+func (g *Group) weigh(a *Array, made int) (size int, err error) {
+	s := &a.Spec
+	each := specSize(s)
+	if most := maxExpanded / min(a.Count, MaxArray); each > most {
+		return 0, core.Errorf(core.CodeTooLarge, "the job spec has %d bytes, but an array of %d members allows at most %d", each, a.Count, most).
+			WithHint("export fewer environment variables, pass large data with --input, or submit arrays of up to %d members", maxExpanded/each)
+	}
+	if g.expanded += each * made; g.expanded > maxExpanded {
+		return 0, core.Errorf(core.CodeTooLarge, "the specs of the array members in this call exceed %d MiB in total", maxExpanded>>20).
+			WithHint("submit the arrays in separate calls")
+	}
+	indexed := specSize(&JobSpec{After: s.After, Labels: s.Labels, Require: s.Require, AnyOf: s.AnyOf}) // stored for each member
+	if indexed*made > MaxGroupSize {
+		return 0, core.Errorf(core.CodeTooLarge, "the dependencies, labels and requirements of %d members exceed %d MiB in total", a.Count, MaxGroupSize>>20).
+			WithHint("use fewer of them, or submit smaller arrays")
+	}
+	return each + indexed*made, nil
 }
 
 // AddArray adds an array whose members the caller made itself, from a template.

@@ -421,6 +421,11 @@ func (w *writer) forgetEntity(l *cutLife) error {
 				return err
 			}
 		}
+		if array := arrayOfMember(l.job); array != "" {
+			if err := w.exec(deleteUnshared+" AND array=?", array); err != nil {
+				return err
+			}
+		}
 		tables = append(tables, "DELETE FROM job WHERE ordinal=?", "DELETE FROM job_spec WHERE ordinal=?", "DELETE FROM job_record WHERE ordinal=?")
 	}
 	for _, sql := range tables {

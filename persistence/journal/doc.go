@@ -18,6 +18,9 @@
 //   - An append that was not acknowledged is either not there or there in full;
 //     CodeUnknown says that it may be either, any other code that it is not there.
 //
+// The members of an array store only their differences from its spec. Checksums,
+// seals and readers all see the full text.
+//
 // # One writer
 //
 // Callers encode; one goroutine writes. It takes all that waits, without

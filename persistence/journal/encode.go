@@ -35,6 +35,7 @@ type entry struct {
 	doc    *docRow
 	lease  leaseStep
 	claims []grant
+	shared *sharedSpec // of a new member of an array
 }
 
 // eventRow is a row of the table event, without its seq.
@@ -59,6 +60,7 @@ func (r *request) prepare(buffers *sync.Pool) error {
 		buf = new([]byte)
 	}
 	defer buffers.Put(buf)
+	r.shareSpecs()
 	for i := range r.entries {
 		e := &r.entries[i]
 		if err := e.encode(buf); err != nil {
@@ -93,7 +95,7 @@ func (e *entry) encode(buf *[]byte) error {
 			return fault(c, err.Error())
 		}
 		*buf = canon
-		e.rows[i] = eventRow{body: pack(canon[at:]), crc: crc32.Checksum(canon, castagnoli), digest: sha256.Sum256(canon)}
+		e.rows[i] = eventRow{body: e.packBody(ev, canon[at:]), crc: crc32.Checksum(canon, castagnoli), digest: sha256.Sum256(canon)}
 	}
 	if len(c.Events) == 0 {
 		return nil
@@ -109,7 +111,7 @@ func (e *entry) encodeState() (err error) {
 	switch s := c.State.(type) {
 	case *entropy.Job:
 		entity, version = entropy.Entity(entropy.KindJob, string(s.ID)), s.Version
-		if e.job, err = newJobRow(s, stateBefore(c), c.Expected); err == nil {
+		if e.job, err = newJobRow(s, stateBefore(c), c.Expected, e.shared); err == nil {
 			err = e.planLease(s)
 		}
 	case *entropy.Worker:

@@ -136,10 +136,10 @@ func (r *Reader) NamesAndTrees(ctx context.Context, but Unnamed, f, tree func(su
 			sql  string
 			left bool // it says what jobs have left, not what they were given
 		}{
-			{"SELECT ordinal, spec FROM job_spec", false},
+			{"SELECT ordinal, " + fullSpec + " FROM job_spec s", false},
 			{"SELECT ordinal, record FROM job_record", true},
 			{"SELECT coalesce(a.ordinal, 0), d.record FROM doc d LEFT JOIN action a ON d.kind = 'action' AND a.id = d.id", false},
-			{fmt.Sprintf("SELECT entity, body FROM event WHERE seq > %d", but.Events), true},
+			{fmt.Sprintf("SELECT entity, %s FROM event v WHERE seq > %d", fullBody, but.Events), true},
 		} {
 			if err := c.each(ctx, t.sql, nil, func(row []driver.Value) error {
 				if no := num(row[0]); !but.Gone[no] && (!t.left || !but.NoFiles[no]) {

@@ -39,7 +39,7 @@ type stored struct {
 
 // jobColumns and jobJoins select what scanJob reads, of a job called j.
 const (
-	jobColumns = "j.ordinal, j.id, j.version, s.spec, r.version, r.record"
+	jobColumns = "j.ordinal, j.id, j.version, " + fullSpec + ", r.version, r.record"
 	jobJoins   = "JOIN job_spec s ON s.ordinal = j.ordinal LEFT JOIN job_record r ON r.ordinal = j.ordinal"
 )
 

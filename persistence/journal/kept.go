@@ -62,13 +62,13 @@ func (p *repair) copyKeptEvents() error {
 	if has, err := p.old.hasTable(p.ctx, "kept_event"); err != nil || !has {
 		return err
 	}
-	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity"+keptTables, nil, func(row []driver.Value) error {
+	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity, v.body"+keptTables, nil, func(row []driver.Value) error {
 		if _, err := decodeRow(row); err != nil {
 			p.Lost++
 			return nil //nolint:nilerr // it is counted, and the others are still worth saving
 		}
 		return p.w.exec("INSERT OR IGNORE INTO kept_event("+keptColumns+") SELECT ?, no, ?, ?, ?, ? FROM entity WHERE no=?",
-			row[0], row[2], row[3], row[4], row[5], row[6])
+			row[0], row[2], row[3], row[7], row[5], row[6])
 	})
 	if isCorrupt(err) {
 		return nil

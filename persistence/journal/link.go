@@ -108,7 +108,7 @@ func (r *Reader) Members(ctx context.Context, array entropy.JobID) (entropy.Arra
 // with its ID and Spec. As EachQueued, it reads in pieces.
 func (r *Reader) EachBlocked(ctx context.Context, f func(*entropy.Job) error) error {
 	const sql = "SELECT j.ordinal, j.id, " +
-		"s.spec FROM job j JOIN job_spec s ON s.ordinal = j.ordinal WHERE j.blocked = 1 AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?"
+		fullSpec + " FROM job j JOIN job_spec s ON s.ordinal = j.ordinal WHERE j.blocked = 1 AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?"
 	return scan(ctx, r, sql, scanRows, f, func(row []driver.Value) (*entropy.Job, error) {
 		j := &entropy.Job{ID: entropy.JobID(str(row[1])), State: entropy.Scheduled, Blocked: true}
 		return j, json.Unmarshal([]byte(str(row[2])), &j.Spec)

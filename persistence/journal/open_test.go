@@ -103,8 +103,8 @@ func TestWhatIsNotAJournalIsRefusedUntouched(t *testing.T) {
 			raw(t, path, "CREATE TABLE photos(x)", "PRAGMA user_version=3", "PRAGMA journal_mode=DELETE")
 		}, "another program's database"},
 		"a newer journal": {func(t *testing.T, path string) {
-			raw(t, path, "CREATE TABLE event(x)", "PRAGMA application_id=1164866674", "PRAGMA user_version=9", "PRAGMA journal_mode=DELETE")
-		}, "has format 9"},
+			raw(t, path, "CREATE TABLE event(x)", "PRAGMA application_id=1164866674", "PRAGMA user_version=99", "PRAGMA journal_mode=DELETE")
+		}, "has format 99"},
 		"a directory": {func(t *testing.T, path string) {
 			if err := os.Mkdir(path, 0o700); err != nil {
 				t.Fatal(err)

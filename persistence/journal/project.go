@@ -54,8 +54,8 @@ func wantsRecord(j *entropy.Job, before uint64) bool {
 }
 
 // newJobRow makes the row of a job after a change. Before is the job before it,
-// nil if that is not known.
-func newJobRow(j, before *entropy.Job, expected uint64) (*jobRow, error) {
+// nil if that is not known. Without shared, the row has the full spec.
+func newJobRow(j, before *entropy.Job, expected uint64, shared *sharedSpec) (*jobRow, error) {
 	row := &jobRow{id: string(j.ID), version: j.Version, state: string(j.State), schedulingColumns: turningOf(j)}
 	if wantsRecord(j, expected) {
 		record, err := j.EncodeRecord()
@@ -65,7 +65,7 @@ func newJobRow(j, before *entropy.Job, expected uint64) (*jobRow, error) {
 		row.record = string(record)
 	}
 	if expected == 0 {
-		return row, row.addSpec(j)
+		return row, row.addSpec(j, shared)
 	}
 	row.same = before != nil && row.schedulingColumns == turningOf(before)
 	return row, nil
@@ -80,10 +80,13 @@ func stateBefore(c *entropy.Change) *entropy.Job {
 }
 
 // addSpec adds the columns that never change.
-func (r *jobRow) addSpec(j *entropy.Job) error {
+func (r *jobRow) addSpec(j *entropy.Job, shared *sharedSpec) error {
 	spec, err := j.EncodeSpec()
 	if err != nil {
 		return err
+	}
+	if shared != nil {
+		spec = shared.shorten(spec)
 	}
 	if r.demand, err = encodeDemand(&j.Spec); err != nil {
 		return err

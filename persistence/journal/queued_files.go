@@ -19,9 +19,10 @@ func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]
 	if err != nil {
 		return nil, err
 	}
-	sql := `SELECT j.ordinal, j.id, s.spec FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
+	sql := `SELECT j.ordinal, j.id, ` + fullSpec + ` FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
 		WHERE state='pending' AND state NOT IN ('assigned', 'running') AND j.ordinal > ? AND j.ordinal <= ` + strconv.FormatInt(last, 10) + `
-		AND (instr(s.spec, '"inputs":[') OR instr(s.spec, '**') OR json_extract(s.spec, '$.artifacts') GLOB '*[{!/]*') ORDER BY j.ordinal LIMIT ?`
+		AND (instr(` + fullSpec + `, '"inputs":[') OR instr(` + fullSpec + `, '**')
+			OR json_extract(` + fullSpec + `, '$.artifacts') GLOB '*[{!/]*') ORDER BY j.ordinal LIMIT ?`
 	type job struct{ id, spec string }
 	ids := make(map[entropy.JobID]bool)
 	err = scan(ctx, r, sql, queueRows, func(j job) error {

@@ -17,8 +17,8 @@ type QueuedTraits struct {
 
 // QueuedTraits returns the traits of the oldest pending jobs, at most maxExamined.
 func (r *Reader) QueuedTraits(ctx context.Context) (map[entropy.JobID]QueuedTraits, error) {
-	sql := `SELECT j.id, ifnull(j.name, ''), ifnull(json_extract(s.spec, '$.array.of'), ''),
-			json_extract(s.spec, '$.retry.no_retry') IS NOT 1 AND json_extract(s.spec, '$.retry.max_attempts') IS NOT 1
+	sql := `SELECT j.id, ifnull(j.name, ''), ifnull(json_extract(` + fullSpec + `, '$.array.of'), ''),
+			json_extract(` + fullSpec + `, '$.retry.no_retry') IS NOT 1 AND json_extract(` + fullSpec + `, '$.retry.max_attempts') IS NOT 1
 		FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
 		WHERE state='pending' AND state NOT IN ('assigned', 'running') ORDER BY j.ordinal LIMIT ` + strconv.Itoa(maxExamined)
 	all := make(map[entropy.JobID]QueuedTraits)

@@ -177,6 +177,7 @@ func (r *Reader) with(ctx context.Context, f func(*conn) error) error {
 	}
 	defer func() { r.free <- c }()
 	err := f(c)
+	c.lastShared = nil // a later check must read the file
 	e, ok := errors.AsType[sqlite3.Error](err)
 	_, rows := errors.AsType[*damageError](err)
 	switch {

@@ -163,7 +163,7 @@ type checker struct {
 // eventColumns and eventTables select what decodeRow and checker.row read. The
 // cross join keeps the order of the tables: the events decide what is looked up.
 const (
-	eventColumns = "v.seq, n.name, v.version, v.type, v.body, v.crc"
+	eventColumns = "v.seq, n.name, v.version, v.type, " + fullBody + ", v.crc"
 	eventTables  = " FROM event v CROSS JOIN entity n ON n.no = v.entity "
 )
 

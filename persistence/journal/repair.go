@@ -39,6 +39,9 @@ func Repair(ctx context.Context, from, to string) (r Repaired, err error) {
 	defer func() { err = errors.Join(err, w.close()) }()
 	err = old.snapshot(ctx, func(c *conn) error {
 		p := &repair{Repaired: &r, ctx: ctx, old: c, w: w, clusterID: old.clusterID, claims: make(map[entropy.WorkerID]*Claim)}
+		if err := w.chore(func(*writer) error { return p.copySharedSpecs() }); err != nil {
+			return err
+		}
 		all, best, err := p.survey()
 		if err != nil {
 			return err
@@ -52,7 +55,7 @@ func Repair(ctx context.Context, from, to string) (r Repaired, err error) {
 				return err
 			}
 		}
-		return nil
+		return w.run(deleteUnshared)
 	})
 	return r, err
 }
@@ -186,7 +189,7 @@ func (p *repair) copyBatch(k *checker, s sealRow, known map[int64]bool) error {
 	var rows int
 	var grants []*grant
 	names := make(map[int64]string)
-	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq",
+	err := p.old.each(p.ctx, "SELECT "+eventColumns+", v.entity, v.body"+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq",
 		[]driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
 			if err := k.row(row); err != nil {
 				return err
@@ -196,7 +199,7 @@ func (p *repair) copyBatch(k *checker, s sealRow, known map[int64]bool) error {
 			if !known[no] {
 				names[no] = str(row[1])
 			}
-			p.w.events.add(row[0], row[6], row[2], row[3], row[4], row[5])
+			p.w.events.add(row[0], row[6], row[2], row[3], row[7], row[5])
 			if str(row[3]) != entropy.JobAssigned {
 				return nil
 			}
@@ -362,7 +365,11 @@ func (p *repair) store(e *rebuilt) error {
 
 func (p *repair) storeJob(e *rebuilt) error {
 	p.Jobs++
-	row, err := newJobRow(e.job, nil, 0)
+	shared, err := p.sharedSpecFor(e.job)
+	if err != nil {
+		return err
+	}
+	row, err := newJobRow(e.job, nil, 0, shared)
 	if err == nil && e.based && row.record == "" {
 		row.record, err = e.record()
 	}

@@ -180,14 +180,14 @@ func (v *verifier) finish(p *replay) {
 
 // compareJob compares every column that is derived from the job.
 func (v *verifier) compareJob(p *replay) error {
-	want, err := newJobRow(p.job, nil, 0)
+	want, err := newJobRow(p.job, nil, 0, nil)
 	if err != nil {
 		return err
 	}
 	v.labels += uint64(len(want.labels))
 	v.links += uint64(len(want.links))
 	row, err := v.c.one(v.ctx, `SELECT id, j.version, state, held, excluded, retried, blocked, priority, name, queue, tenant, handler, demand, created_ms, eligible_ms,
-		wake_ms, finished_ms, spec FROM job j JOIN job_spec USING(ordinal) WHERE ordinal=?`, p.no)
+		wake_ms, finished_ms, `+fullSpec+` FROM job j JOIN job_spec s USING(ordinal) WHERE ordinal=?`, p.no)
 	if err != nil {
 		return err
 	}

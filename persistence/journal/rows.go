@@ -294,7 +294,8 @@ func (r *Reader) EachRetried(ctx context.Context, since time.Time, after int64, 
 				return err
 			}
 		}
-		const sql = `SELECT s.spec, j.created_ms FROM job_spec s JOIN job j ON j.ordinal = s.ordinal WHERE s.ordinal > ? AND instr(s.spec, '"retry_of"')`
+		const sql = `SELECT ` + fullSpec + `, j.created_ms FROM job_spec s JOIN job j ON j.ordinal = s.ordinal
+			WHERE s.ordinal > ? AND instr(` + fullSpec + `, '"retry_of"')`
 		return c.each(ctx, sql, []driver.Value{after}, func(row []driver.Value) error {
 			var spec entropy.JobSpec
 			err := json.Unmarshal([]byte(str(row[0])), &spec)

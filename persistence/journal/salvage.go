@@ -53,7 +53,7 @@ func (p *repair) nameOf(no int64) (name string) {
 	if job == nil && name != "" || job != nil && str(job[0]) == name {
 		return name
 	}
-	event := p.ask("SELECT seq, ?, version, type, body, crc FROM event WHERE entity=? LIMIT 1", name, no)
+	event := p.ask("SELECT seq, ?, version, type, "+fullBody+", crc FROM event v WHERE entity=? LIMIT 1", name, no)
 	if job == nil {
 		if event != nil {
 			p.Missing++
@@ -72,7 +72,7 @@ func (p *repair) nameOf(no int64) (name string) {
 // are whole. It returns nil when nothing is left of it.
 func (p *repair) salvage(no int64, name string) (e *rebuilt, spec string, err error) {
 	e = &rebuilt{replayState: newLife(name), no: no, name: name, based: true}
-	const sql = "SELECT seq, ?, version, type, body, crc FROM event WHERE entity=? AND version > ? ORDER BY version"
+	const sql = "SELECT seq, ?, version, type, " + fullBody + ", crc FROM event v WHERE entity=? AND version > ? ORDER BY version"
 	var broken error
 	for _, c := range []*conn{p.w.conn, p.old} { // the saved events have a sound index
 		broken = c.each(p.ctx, sql, []driver.Value{name, no, int64(e.version)}, e.applyNext)
@@ -132,7 +132,8 @@ func (p *repair) conclude(e *rebuilt, row []driver.Value) {
 	}
 	if e.version == 0 {
 		j.CreatedAt = cmp.Or(j.CreatedAt, at)
-		if spec := p.ask("SELECT spec FROM job_spec WHERE ordinal=?", e.no); spec != nil && json.Unmarshal([]byte(str(spec[0])), &j.Spec) == nil {
+		spec := p.ask("SELECT "+fullSpec+" FROM job_spec s WHERE ordinal=?", e.no)
+		if spec != nil && json.Unmarshal([]byte(str(spec[0])), &j.Spec) == nil {
 			j.SpecHash, _ = j.Spec.SpecHash() // it was JSON a moment ago
 		} else if !j.State.Terminal() {
 			j.State = entropy.Failed

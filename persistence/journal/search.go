@@ -103,7 +103,7 @@ func searchPiece(ctx context.Context, c *conn, f *entropy.JobFilter, low, before
 // addWords narrows a query, which must join job_spec as s, to the jobs that may have the words of a search.
 func (q *query) addWords(search string) {
 	for word := range strings.FieldsSeq(strings.ToLower(search)) {
-		q.where += ` AND (instr(lower(s.spec), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
+		q.where += ` AND (instr(lower(` + fullSpec + `), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
 			OR j.ordinal IN (SELECT entity FROM job_number WHERE number = ?)
 			OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?))`
 		q.args = append(q.args, inJSON(word), word, word, word, word, word)

@@ -16,7 +16,11 @@ import (
 // no use for a pool, and its cost per statement would be a third of the whole.
 
 // conn is one SQLite connection. It is not safe for concurrent use.
-type conn struct{ *sqlite3.SQLiteConn }
+type conn struct {
+	*sqlite3.SQLiteConn
+	lastShared *sharedSpec // the one read last
+	specsFrom  *conn       // during a repair, the connection that has the shared specs
+}
 
 // The ways to open the file.
 type mode string
@@ -55,7 +59,10 @@ func connect(path string, m mode, sync string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	cn := &conn{c.(*sqlite3.SQLiteConn)}
+	cn := &conn{SQLiteConn: c.(*sqlite3.SQLiteConn)}
+	if err := cn.RegisterFunc("expand", cn.expand, false); err != nil {
+		return nil, errors.Join(err, cn.Close())
+	}
 	for _, p := range []string{"trusted_schema=OFF", "cell_size_check=ON", "temp_store=MEMORY", "mmap_size=0"} {
 		if err := cn.run("PRAGMA " + p); err != nil {
 			return nil, errors.Join(err, cn.Close())

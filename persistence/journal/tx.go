@@ -155,6 +155,9 @@ func (t *tx) number(e *entry) (int64, error) {
 
 // record writes what a request brings besides its entities.
 func (t *tx) record(r *request) error {
+	if err := t.w.storeSharedSpecs(r); err != nil {
+		return err
+	}
 	for i := range r.entries {
 		op := r.entries[i].change.Operation
 		if op == nil {

@@ -8,6 +8,7 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -52,6 +53,8 @@ func writerOf(t reflect.Type) writer {
 	switch {
 	case t == timeType:
 		return writeTime
+	case t == reflect.TypeFor[map[string]string]():
+		return writeStringMap
 	case isDuration(t):
 		return func(b []byte, p unsafe.Pointer) ([]byte, error) {
 			return append(append(append(b, '"'), (*(*time.Duration)(p)).String()...), '"'), nil
@@ -98,6 +101,27 @@ func foreign(t reflect.Type) writer {
 func writeTime(b []byte, p unsafe.Pointer) ([]byte, error) {
 	b, err := (*time.Time)(p).AppendText(append(b, '"'))
 	return append(b, '"'), err
+}
+
+// writeStringMap grows b only once, because an environment may be large.
+func writeStringMap(b []byte, p unsafe.Pointer) ([]byte, error) {
+	m := *(*map[string]string)(p)
+	if m == nil {
+		return append(b, "null"...), nil
+	}
+	keys, size := make([]string, 0, len(m)), 0
+	for k, v := range m {
+		keys, size = append(keys, k), size+len(k)+len(v)+len(`"":"",`)
+	}
+	slices.Sort(keys)
+	b = append(slices.Grow(b, size+min(size, 1024)), '{') // with room for the fields that follow
+	for i, k := range keys {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendString(append(appendString(b, k), ':'), m[k])
+	}
+	return append(b, '}'), nil
 }
 
 func pointerWriter(write writer) writer {
@@ -206,10 +230,18 @@ func omitter(t reflect.Type, options string) func(p unsafe.Pointer) bool {
 	return func(p unsafe.Pointer) bool { return reflect.NewAt(t, p).Elem().IsZero() }
 }
 
+// plain has the bytes that stand for themselves in a JSON string.
+var plain = func() (is [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		is[c] = !strings.ContainsRune(`"\<>&`, c)
+	}
+	return is
+}()
+
 // appendString appends s as a JSON string. What is not plain is left to encoding/json.
 func appendString(b []byte, s string) []byte {
 	for i := range len(s) {
-		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
+		if !plain[s[i]] {
 			text, err := json.Marshal(s)
 			if err != nil {
 				panic(err) // a string has no error

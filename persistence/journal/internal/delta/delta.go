@@ -1,0 +1,85 @@
+// Package delta writes a JSON text as its differences from a similar one, the base.
+//
+// A delta is the text with each long part that the base also has replaced by "\x01OFFSET,LENGTH;".
+// Valid JSON never contains that control character. The format is stored, and must not change.
+package delta
+
+import (
+	"strconv"
+	"strings"
+)
+
+const (
+	copyMark = "\x01"
+	block    = 16 // the shortest part that is replaced
+)
+
+// Encoder makes deltas against one base. It is safe for concurrent use.
+type Encoder struct {
+	base   string
+	blocks map[string]int // the offsets of the aligned blocks that occur only once
+}
+
+// NewEncoder indexes a base.
+func NewEncoder(base string) *Encoder {
+	e := &Encoder{base: base, blocks: make(map[string]int, len(base)/block)}
+	for at := len(base)/block*block - block; at >= 0; at -= block {
+		e.blocks[base[at:at+block]] = at
+	}
+	for at := 0; at+block <= len(base); at++ { // a repeated block would lead to short matches in the wrong place
+		if first, found := e.blocks[base[at:at+block]]; found && first != at {
+			delete(e.blocks, base[at:at+block])
+		}
+	}
+	return e
+}
+
+// Append appends the delta of a JSON text to out.
+func (e *Encoder) Append(out, text []byte) []byte {
+	for i := 0; i+block <= len(text); {
+		at, found := e.blocks[string(text[i:i+block])]
+		if !found {
+			i++
+			continue
+		}
+		for i > 0 && at > 0 && text[i-1] == e.base[at-1] {
+			i, at = i-1, at-1
+		}
+		n := commonPrefix(text[i:], e.base[at:])
+		out = strconv.AppendInt(append(append(out, text[:i]...), copyMark...), int64(at), 10)
+		out = append(strconv.AppendInt(append(out, ','), int64(n), 10), ';')
+		text, i = text[i+n:], 0
+	}
+	return append(out, text...)
+}
+
+func commonPrefix(a []byte, b string) (n int) {
+	const stride = 128
+	end := min(len(a), len(b))
+	for n+stride <= end && string(a[n:n+stride]) == b[n:n+stride] {
+		n += stride
+	}
+	for n < end && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// Apply returns the text of a delta. It reports false if the delta is malformed or exceeds the base.
+func Apply(base, delta string) (text string, ok bool) {
+	parts := make([]string, 0, 16)
+	for {
+		literal, rest, more := strings.Cut(delta, copyMark)
+		if parts = append(parts, literal); !more {
+			return strings.Join(parts, ""), true
+		}
+		offset, rest, _ := strings.Cut(rest, ",")
+		length, rest, closed := strings.Cut(rest, ";")
+		at, err1 := strconv.Atoi(offset)
+		n, err2 := strconv.Atoi(length)
+		if !closed || err1 != nil || err2 != nil || at < 0 || n < 0 || n > len(base)-at {
+			return "", false
+		}
+		parts, delta = append(parts, base[at:at+n]), rest
+	}
+}
