@@ -96,7 +96,18 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	}
 	setInt(q, "limit", int64(f.Limit))
 	setText(q, "cursor", f.Cursor)
-	return fetch[JobPage](ctx, c, call{method: "GET", path: "/v1/jobs", query: q})
+	if f.OmitEnv {
+		q.Set("omit_env", "true")
+	}
+	if f.Fold {
+		q.Set("fold", "true")
+	}
+	page, err := fetch[JobPage](ctx, c, call{method: "GET", path: "/v1/jobs", query: q})
+	if (f.OmitEnv || f.Fold) && ErrorCode(err) == CodeInvalid { // an older control plane refuses unknown parameters
+		f.OmitEnv, f.Fold = false, false
+		return c.Jobs(ctx, f)
+	}
+	return page, err
 }
 
 // Cancel implements [Service].

@@ -2,11 +2,13 @@ package actors
 
 import (
 	"context"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // jobOperation is a cancel, hold or similar request for one job, or for a whole array.
@@ -216,11 +218,12 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 			return nil, err
 		}
 	}
-	open, err := s.jobs.Members(ctx, whole.ID,
-		[]entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying})
+	open, err := pages.Collect(pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{Array: whole.ID, OmitEnv: true,
+		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}))
 	if err != nil {
 		return nil, err
 	}
+	slices.Reverse(open) // by index
 	errs := make([]error, len(open))
 	jobdir.Parallel(len(open), func(i int) {
 		part := *o

@@ -193,4 +193,11 @@ type JobFilter struct {
 	Search string `json:"search,omitempty"`
 	Limit  int    `json:"limit,omitempty"`  // 0 means 100, at most MaxBatch
 	Cursor string `json:"cursor,omitempty"` // Next of the page before
+
+	// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.
+	OmitEnv bool `json:"-"`
+	// Fold lets one member of an array stand for others on its page that have never started and
+	// have the same state, priority, Held and Blocked. The page's Folded names them. An older
+	// control plane ignores OmitEnv and Fold.
+	Fold bool `json:"-"`
 }

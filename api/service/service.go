@@ -159,6 +159,8 @@ type JobPage struct {
 
 	// SortedAmong is set if the list is too long to sort: it then covers only this many of the newest rows.
 	SortedAmong int `json:"sorted_among,omitempty"`
+	// Folded has the ascending indexes of the members that JobFilter.Fold left out, by the listed member that stands for them.
+	Folded map[core.JobID][]int `json:"folded,omitempty"`
 }
 
 // EventFilter selects events after a position.

@@ -132,12 +132,13 @@ type jobPageJSON struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next *string     `json:"next"`
 
-	SortedAmong int `json:"sorted_among,omitempty"`
+	SortedAmong int                  `json:"sorted_among,omitempty"`
+	Folded      map[core.JobID][]int `json:"folded,omitempty"`
 }
 
 // MarshalJSON writes {"jobs": […], "next": cursor or null}.
 func (p JobPage) MarshalJSON() ([]byte, error) {
-	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next), SortedAmong: p.SortedAmong}
+	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next), SortedAmong: p.SortedAmong, Folded: p.Folded}
 	if v.Jobs == nil {
 		v.Jobs = []*jobs.Job{}
 	}
@@ -150,6 +151,6 @@ func (p *JobPage) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return err
 	}
-	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next), SortedAmong: v.SortedAmong}
+	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next), SortedAmong: v.SortedAmong, Folded: v.Folded}
 	return nil
 }

@@ -45,7 +45,7 @@ func (s *Server) arrayFailures(w *response, r *http.Request) error {
 		return err
 	}
 	out, place := entropy.ArrayFailures{Causes: []entropy.FailureCause{}}, map[string]int{}
-	failed := entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed}}
+	failed := entropy.JobFilter{OmitEnv: true, Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed}}
 	err = s.eachJob(r.Context(), failed, func(j *entropy.Job) (bool, error) {
 		line, err := s.lastError(r.Context(), j)
 		key := fmt.Sprintf("%s %d %s %s", j.Reason, *cmp.Or(j.ExitCode, new(0)), j.Signal, numbers.ReplaceAllString(cmp.Or(line, j.Message), "0"))
@@ -94,7 +94,7 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	w.WriteHeader(http.StatusOK)
 	out, succeeded := tar.NewWriter(w), 0
 	var missing strings.Builder
-	members := entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Succeeded}}
+	members := entropy.JobFilter{OmitEnv: true, Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Succeeded}}
 	add := func(j *entropy.Job, index int) error {
 		succeeded++
 		return s.archiveMember(r.Context(), out, j, index, &missing)

@@ -111,6 +111,7 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
 	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
+	f.OmitEnv, f.Fold = q.flag("omit_env"), q.flag("fold")
 	if err := cmp.Or(q.err(), ownTenant(r.Context(), &f.Tenant), s.ownTree(r.Context(), &f)); err != nil {
 		return err
 	}
@@ -118,7 +119,18 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	page.Jobs = s.shownAll(r.Context(), onlyDescendants(r.Context(), page.Jobs))
+	page.Jobs = onlyDescendants(r.Context(), page.Jobs)
+	folded := map[entropy.JobID][]int{} // only of the jobs that the caller sees
+	for i, j := range page.Jobs {
+		if indexes := page.Folded[j.ID]; indexes != nil {
+			folded[j.ID] = indexes
+		}
+		if f.OmitEnv && j.Spec.Env != nil { // an array, or a job found by its number
+			brief := *j
+			brief.Spec.Env, page.Jobs[i] = nil, &brief
+		}
+	}
+	page.Jobs, page.Folded = s.shownAll(r.Context(), page.Jobs), folded
 	return answer(w, http.StatusOK, page)
 }
 

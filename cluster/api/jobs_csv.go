@@ -33,6 +33,7 @@ func (s *Server) exportJobs(w *response, r *http.Request) error {
 	if err := out.Write(csvColumns); err != nil {
 		return err
 	}
+	f.OmitEnv = true
 	if err := s.eachJob(r.Context(), f, func(j *entropy.Job) (bool, error) { return true, out.Write(csvRow(j)) }); err != nil {
 		return err
 	}

@@ -63,6 +63,8 @@ var operations = map[string]operation{
 		"until: string: only those submitted before this time (RFC 3339)", "held: boolean: only jobs that are held and have not ended",
 		"active_since: string: only those that have not ended, or ended at or after this time (RFC 3339)",
 		"parent: string: only the jobs that this job submitted", "ancestor: string: only the descendants of this actor",
+		"omit_env: boolean: leave out spec.env",
+		"fold: boolean: let one member of an array stand for others that never started and are in the same state; folded has their indexes",
 		"collapse: boolean: list each array in place of its members, if one of them matches",
 		"sort: string: number, name, state, owner or duration; a leading - reverses the order",
 		"label*: string: key=value", "limit: integer: 0 to 1000; 0 means 100", "cursor: string: next of the page before"}, status: 200, reply: entropy.JobPage{}},

@@ -93,9 +93,9 @@ func complete(a *cli.App, f names) cobra.CompletionFunc {
 // jobNames returns the IDs of recent jobs and arrays that start with word and, unless
 // word is empty, the numbers and names that do.
 func jobNames(ctx context.Context, s cli.Client, word string) (all []string, err error) {
-	filters := []entropy.JobFilter{{Search: word, Limit: 50}}
+	filters := []entropy.JobFilter{{OmitEnv: true, Search: word, Limit: 50}}
 	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // a search does not cover numbers
-		filters = append(filters, entropy.JobFilter{Number: n, Limit: 1}, entropy.JobFilter{Limit: 200})
+		filters = append(filters, entropy.JobFilter{OmitEnv: true, Number: n, Limit: 1}, entropy.JobFilter{OmitEnv: true, Limit: 200})
 	}
 	seen := map[string]bool{"": true}
 	offer := func(ref, about string) {

@@ -35,6 +35,9 @@ type stored struct {
 	spec     string
 	recorded uint64 // version of the record, 0 without one
 	record   string
+
+	omitEnv bool   // load need not decode the variables
+	foldKey string // only in a listing that folds
 }
 
 // jobColumns and jobJoins select what scanJob reads, of a job called j.
@@ -63,7 +66,11 @@ func (s *stored) recordedJob() (*entropy.Job, error) {
 	if s.record == "" {
 		return &entropy.Job{ID: entropy.JobID(s.id)}, nil
 	}
-	j, err := entropy.DecodeJob([]byte(s.record), []byte(s.spec))
+	spec := []byte(s.spec)
+	if s.omitEnv {
+		spec = emptyEnv(spec)
+	}
+	j, err := entropy.DecodeJob([]byte(s.record), spec)
 	if err != nil {
 		err = fmt.Errorf("job %s: %w", s.id, err)
 	}
@@ -78,7 +85,7 @@ func (s *stored) load(ctx context.Context, c *conn) (*entropy.Job, error) {
 	}
 	const sql = "SELECT " + eventColumns + eventTables + "WHERE v.entity=? AND v.version > ? AND v.version <= ? ORDER BY v.version"
 	err = c.each(ctx, sql, []driver.Value{s.ordinal, int64(s.recorded), int64(s.version)}, func(row []driver.Value) error {
-		return applyRow(j, row)
+		return s.applyRow(j, row)
 	})
 	if j.Version != s.version { // its events were removed a moment ago, and a newer record has come
 		if now, nerr := storedJob(ctx, c, s.ordinal); nerr == nil && now != nil && now.recorded > s.recorded {
@@ -91,11 +98,27 @@ func (s *stored) load(ctx context.Context, c *conn) (*entropy.Job, error) {
 	return j, err
 }
 
+// listed returns the job as a listing with a filter has it.
+func (s *stored) listed(ctx context.Context, c *conn, f *entropy.JobFilter) (j *entropy.Job, err error) {
+	if s.omitEnv = f.OmitEnv; s.record != "" { // otherwise the first event has the spec
+		if s.spec, err = c.expand(s.spec); err != nil {
+			return nil, err
+		}
+	}
+	if j, err = s.load(ctx, c); err == nil && f.OmitEnv {
+		j.Spec.Env = nil
+	}
+	return j, err
+}
+
 // applyRow applies a row of the table event to a job.
-func applyRow(j *entropy.Job, row []driver.Value) error {
+func (s *stored) applyRow(j *entropy.Job, row []driver.Value) error {
 	e, err := decodeRow(row)
 	if err != nil {
 		return err
+	}
+	if s.omitEnv && e.Type == entropy.JobSubmitted {
+		e.Attrs = emptyEnv(e.Attrs)
 	}
 	d, err := entropy.DecodeJobEvent(e)
 	if err != nil {

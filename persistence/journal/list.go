@@ -16,6 +16,9 @@ import (
 // defaultList is the length of a page of jobs when none is asked for.
 const defaultList = 100
 
+// pageColumns are jobColumns with the spec as it is stored, because most rows do not need it.
+const pageColumns = "j.ordinal, j.id, j.version, s.spec, r.version, r.record"
+
 // Jobs lists jobs, the newest accepted first, each with only the attempt that
 // stands for it. Cursor is Next of the page before. A label, a name, a queue other
 // than the default and a state each have an index; what else the filter says is
@@ -30,12 +33,18 @@ func (r *Reader) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	if searched(&f) {
 		return r.search(ctx, f, before, limit)
 	}
+	columns := pageColumns + ", NULL"
+	if f.Fold {
+		columns = pageColumns + ", " + foldKey
+	}
 	var page entropy.JobPage
 	err = r.snapshot(ctx, func(c *conn) error {
 		var rows []stored
 		for _, q := range listQueries(&f, before) {
-			if err := c.each(ctx, q.page(), append(q.args, int64(limit+1)), func(row []driver.Value) error {
-				rows = append(rows, scanJob(row))
+			if err := c.each(ctx, q.page(columns), append(q.args, int64(limit+1)), func(row []driver.Value) error {
+				s := scanJob(row)
+				s.foldKey = str(row[6])
+				rows = append(rows, s)
 				return nil
 			}); err != nil {
 				return err
@@ -46,16 +55,19 @@ func (r *Reader) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 			rows = rows[:limit]
 			page.Next = strconv.FormatInt(rows[limit-1].ordinal, 36)
 		}
-		page.Jobs, err = loadPage(ctx, c, rows)
+		if f.Fold {
+			rows, page.Folded = fold(rows)
+		}
+		page.Jobs, err = loadPage(ctx, c, &f, rows)
 		return err
 	})
 	return page, err
 }
 
-func loadPage(ctx context.Context, c *conn, rows []stored) ([]*entropy.Job, error) {
+func loadPage(ctx context.Context, c *conn, f *entropy.JobFilter, rows []stored) ([]*entropy.Job, error) {
 	jobs := make([]*entropy.Job, len(rows))
 	for i := range rows {
-		j, err := rows[i].load(ctx, c)
+		j, err := rows[i].listed(ctx, c, f)
 		if err != nil {
 			return nil, err
 		}
@@ -97,8 +109,12 @@ type query struct {
 }
 
 // page is the query of a page, newest first; its last argument is the page's length.
-func (q *query) page() string {
-	return "SELECT " + jobColumns + " FROM " + q.from + " " + jobJoins + " WHERE " + q.where + " ORDER BY j.ordinal DESC LIMIT ?"
+func (q *query) page(columns string) string {
+	order := "j.ordinal"
+	if strings.HasPrefix(q.from, "job_link a ") { // otherwise SQLite sorts all members for each page
+		order = "a.ordinal"
+	}
+	return "SELECT " + columns + " FROM " + q.from + " " + jobJoins + " WHERE " + q.where + " ORDER BY " + order + " DESC LIMIT ?"
 }
 
 // listQueries returns the queries whose rows, merged, hold the page. Each walks one

@@ -134,7 +134,7 @@ func loadRows(ctx context.Context, c *conn, f *entropy.JobFilter, rows []Row, fo
 }
 
 func loadMatching(ctx context.Context, c *conn, f *entropy.JobFilter, s stored) (*entropy.Job, error) {
-	j, err := s.load(ctx, c)
+	j, err := s.listed(ctx, c, f)
 	if err != nil {
 		return nil, err
 	}

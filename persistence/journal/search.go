@@ -86,7 +86,7 @@ func searchPiece(ctx context.Context, c *conn, f *entropy.JobFilter, low, before
 		q.where += " AND j.ordinal >= ?"
 		q.args = append(q.args, low)
 		q.addWords(f.Search)
-		if err := c.each(ctx, q.page(), append(q.args, int64(limit)), func(row []driver.Value) error {
+		if err := c.each(ctx, q.page(jobColumns), append(q.args, int64(limit)), func(row []driver.Value) error {
 			rows = append(rows, scanJob(row))
 			return nil
 		}); err != nil {

@@ -32,7 +32,7 @@ export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
 }
 
 function Squares({ id, all }: { id: string; all: number }) {
-  const members = useData<JobPage>(address("/v1/jobs", { array: id, sort: "number", limit: drawn })).data?.jobs ?? [];
+  const members = useData<JobPage>(address("/v1/jobs", { omit_env: true, array: id, sort: "number", limit: drawn })).data?.jobs ?? [];
   return <>
     <div class="members">{members.map((k) => <a key={k.id} href={jobPage(k.id)} title={`${k.spec.array?.index}: ${k.state}`} aria-label={`Member ${k.spec.array?.index}, ${k.state}`} style={{ background: colorOf(k.state) }} />)}</div>
     {all > drawn && <p class="soft">The first {number(drawn)} of {number(all)} are drawn.</p>}

@@ -51,7 +51,7 @@ function Backups({ b }: { b: BackupStatus | null }) {
 function Queues({ status }: { status: Status }) {
   const p = useData<Policy>("/v1/policy").data, tenants = useData<TenantList>("/v1/tenants").data?.tenants ?? [];
   // The policy names only the queues that have settings.
-  const open = useData<JobPage>(address("/v1/jobs", { state: openStates.join(), collapse: true, limit: 1000 }), 60_000).data;
+  const open = useData<JobPage>(address("/v1/jobs", { omit_env: true, state: openStates.join(), collapse: true, limit: 1000 }), 60_000).data;
   if (!p) return null;
   const queues = { default: undefined, ...Object.fromEntries(open?.jobs?.map((j) => [j.queue, undefined]) ?? []), ...p.queues } as Record<string, QueuePolicy | undefined>;
   const set = (name: string, paused: boolean) => () => attempt(() => change("/v1/policy", { policy: { ...p, queues: { ...p.queues, [name]: { ...p.queues?.[name], paused } } }, operation: operation() }, "PUT"), paused ? "paused" : "resumed");

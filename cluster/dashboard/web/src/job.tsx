@@ -276,7 +276,7 @@ function Table({ text }: { text: string }) {
 /** Around draws what the job waits for, and what waits for it. */
 function Around({ j }: { j: Job }) {
   const after = j.spec.after ?? [], of = j.spec.array?.of;
-  const found = useData<JobPage>(address("/v1/jobs", { search: j.id, limit: 20 }), 30_000).data?.jobs ?? [];
+  const found = useData<JobPage>(address("/v1/jobs", { omit_env: true, search: j.id, limit: 20 }), 30_000).data?.jobs ?? [];
   const next = found.filter((k) => k.spec.after?.some((d) => d.job === j.id || d.job === of));
   if (!after.length && !next.length) return null;
   return (

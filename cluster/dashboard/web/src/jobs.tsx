@@ -51,7 +51,7 @@ function useReasons(jobs: Job[]) {
 
 function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: string }) {
   const [step, setStep] = useState(cursor ? sizes.length - 1 : 0), limit = sizes[step]!, phone = usePhone(), submit = useSubmit();
-  const { data, error, stale } = useData<JobPage>(`/v1/jobs?${filter}&${new URLSearchParams({ collapse: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
+  const { data, error, stale } = useData<JobPage>(`/v1/jobs?omit_env=true&${filter}&${new URLSearchParams({ collapse: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
   const jobs = data?.jobs ?? [], grows = !!data?.next && !stale && jobs.length === limit && step < sizes.length - 1;
   const [chosen, choose] = useState(new Set<string>()), [all, setAll] = useState(false), [at, move] = useState(-1), [top, setTop] = useState(0), box = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -73,7 +73,7 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
   useKeys({
     j: { does: "next job", run: () => moveTo(at + 1) }, k: { does: "previous job", run: () => moveTo(at - 1) },
     Enter: { does: "open the job", run: onCurrent((j) => go(jobPage(j.id))) }, x: { does: "select the job", run: onCurrent((j) => flip(j.id)) },
-    r: { does: "run the job again, with changes", run: onCurrent((j) => j.array || submit.open(j.spec)) }, c: { does: "cancel the job (asks first)", run: onCurrent((j) => ended(j.state) || cancel(j)) },
+    r: { does: "run the job again, with changes", run: onCurrent((j) => j.array || attempt(async () => submit.open((await get<Job>(job(j.id))).spec))) }, c: { does: "cancel the job (asks first)", run: onCurrent((j) => ended(j.state) || cancel(j)) },
   });
   if (!data) return error ? <Failure error={error} title="The jobs cannot be listed" /> : <Loading />;
   const picked = jobs.filter((j) => chosen.has(j.id));
@@ -128,7 +128,7 @@ function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
 /** Members are the first members of an array that are in the states of the filter. */
 function Members({ array, filter }: { array: Job; filter: string }) {
   const q = new URLSearchParams(filter), state = q.getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }), ...(q.has("held") && { held: "true" }) };
-  const { data, error } = useData<JobPage>(`/v1/jobs?${new URLSearchParams({ ...which, limit: "20" })}`);
+  const { data, error } = useData<JobPage>(`/v1/jobs?omit_env=true&${new URLSearchParams({ ...which, limit: "20" })}`);
   return <>
     {data?.jobs?.map((m) => <Row key={m.id} j={m} no={array.number ? `${array.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
     {(!data || data.next) && <tr class="member"><td colSpan={3} /><td colSpan={2}>{data ? <a href={jobsPage({ array: array.id, sort: "number", state: q.has("held") ? "held" : state })}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>}

@@ -57,7 +57,7 @@ function Anomalies({ groups }: { groups: DeviationGroup[] }) {
 }
 
 function Results() {
-  const left = (useData<JobPage>("/v1/jobs?state=succeeded&limit=100").data?.jobs ?? []).filter((j) => j.artifacts?.length);
+  const left = (useData<JobPage>("/v1/jobs?omit_env=true&state=succeeded&limit=100").data?.jobs ?? []).filter((j) => j.artifacts?.length);
   const results = left.filter((j, i) => left.findIndex((k) => k.name === j.name) === i).slice(0, 5);
   return results.length ? <ul class="rows">{results.map((j) => <Result key={j.id} j={j} />)}</ul> : <p class="soft">The files of recent jobs appear here. Name them with --artifact.</p>;
 }

@@ -92,7 +92,7 @@ function Series({ entity, step: s, found: d }: { entity: string; step: string; f
 
 /** ByHost splits how long the newest runs took by the host that they ran on. */
 function ByHost({ entity }: { entity: string }) {
-  const jobs = useData<JobPage>(entity.startsWith("jobs:") ? address("/v1/jobs", { name: name(entity), state: "succeeded", limit: 200 }) : null, 60_000).data?.jobs ?? [], by = new Map<string, number[]>();
+  const jobs = useData<JobPage>(entity.startsWith("jobs:") ? address("/v1/jobs", { omit_env: true, name: name(entity), state: "succeeded", limit: 200 }) : null, 60_000).data?.jobs ?? [], by = new Map<string, number[]>();
   for (const j of jobs) if (j.worker_id) by.set(j.worker_id, [...(by.get(j.worker_id) ?? []), lasted(j)]);
   const half = [...by].filter(([, all]) => all.length > 2).map(([host, all]) => [host, all.sort((a, b) => a - b)[all.length >> 1]!] as const).sort((a, b) => b[1] - a[1]).slice(0, 6);
   if (half.length < 2) return null;

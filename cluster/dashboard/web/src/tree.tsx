@@ -24,7 +24,7 @@ export function Tree({ j }: { j: Job }) {
   );
 }
 
-const useChildren = (j: Job) => useData<JobPage>(j.array ? null : address("/v1/jobs", { parent: j.id, collapse: true, sort: "number", limit: shown })).data;
+const useChildren = (j: Job) => useData<JobPage>(j.array ? null : address("/v1/jobs", { omit_env: true, parent: j.id, collapse: true, sort: "number", limit: shown })).data;
 
 function Ancestor({ id }: { id: string }) {
   const k = useData<Job>(job(id)).data;

@@ -59,7 +59,7 @@ function Outages({ history, past }: { history: History; past?: WorkerHistory }) 
 }
 
 function useCurrent(id: string) {
-  const { data, error } = useData<JobPage>(address("/v1/jobs", { state: "assigned,running,lost", limit: 1000 }), 10_000);
+  const { data, error } = useData<JobPage>(address("/v1/jobs", { omit_env: true, state: "assigned,running,lost", limit: 1000 }), 10_000);
   return { data, error, jobs: (data?.jobs ?? []).filter((j) => runsOn(j, id)) };
 }
 

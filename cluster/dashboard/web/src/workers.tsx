@@ -70,7 +70,7 @@ export function Presence({ history, past }: { history: History; past?: WorkerHis
 export function Workers() {
   const { query } = useRoute(), wanted = query.get("find") ?? "";
   const { data, error } = useData<WorkerList>("/v1/workers", 10_000);
-  const page = useData<JobPage>("/v1/jobs?state=running,assigned&limit=1000", 10_000).data, running = page?.jobs ?? [];
+  const page = useData<JobPage>("/v1/jobs?omit_env=true&state=running,assigned&limit=1000", 10_000).data, running = page?.jobs ?? [];
   const history = useData<History>("/v1/history?since=12h", 60_000).data;
   const [adding, add] = useState(false), [show, setShow] = useState<"jobs" | "teams" | "idle">("jobs");
   if (!data) return <><Top title="Workers" />{error ? <Failure error={error} /> : <Loading />}</>;

@@ -25,7 +25,7 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 		return err
 	}
 	page, err := service.Jobs(ctx,
-		entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
+		entropy.JobFilter{OmitEnv: true, User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
 	if err != nil {
 		return err
 	}

@@ -141,7 +141,7 @@ func jobByNumber(ctx context.Context, s Client, ref string) (entropy.JobID, erro
 	if err != nil {
 		return "", nil // too large to be a job number
 	}
-	page, err := s.Jobs(ctx, entropy.JobFilter{Number: n, Limit: 1})
+	page, err := s.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Number: n, Limit: 1})
 	if err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid { // an older control plane rejects the filter
 		return "", err
 	}
@@ -162,7 +162,7 @@ func jobByNumber(ctx context.Context, s Client, ref string) (entropy.JobID, erro
 func (a *App) jobByName(ctx context.Context, s Client, name string) (entropy.JobID, error) {
 	var found []entropy.JobID
 	oldest := make(map[entropy.JobID]entropy.JobID) // of an array and its retries: retention may have removed the array
-	filter := entropy.JobFilter{Name: name, Limit: 50}
+	filter := entropy.JobFilter{OmitEnv: true, Name: name, Limit: 50}
 	for {
 		page, err := s.Jobs(ctx, filter)
 		if err != nil {

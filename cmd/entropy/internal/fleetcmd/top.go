@@ -174,7 +174,7 @@ func (t *top) ask(ctx context.Context) (err error) {
 	}
 	switch t.view {
 	case 'j', 'l':
-		page, err := t.service.Jobs(ctx, entropy.JobFilter{Search: t.find, Limit: 200})
+		page, err := t.service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Search: t.find, Limit: 200})
 		if err != nil {
 			return err
 		}

@@ -161,9 +161,9 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	return list, nil
 }
 
-// ArrayMembers returns the members of an array by index.
+// ArrayMembers returns the members of an array by index, without their variables.
 func ArrayMembers(ctx context.Context, service cli.Client, array entropy.JobID) ([]*entropy.Job, error) {
-	members, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{Array: array, Limit: 200}))
+	members, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{OmitEnv: true, Array: array, Limit: 200}))
 	members = slices.DeleteFunc(members, func(j *entropy.Job) bool { return j.Spec.Array == nil })
 	slices.SortFunc(members, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
 	return members, err

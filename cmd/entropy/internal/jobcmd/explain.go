@@ -68,7 +68,7 @@ func explainArray(ctx context.Context, a *cli.App, service cli.Client, array *en
 	member := entropy.MemberID(array.ID, array.Array.First)
 	states := []entropy.State{entropy.Pending, entropy.Scheduled, entropy.Lost, entropy.Retrying, entropy.Failed, entropy.Canceled, entropy.Running}
 	if i := slices.IndexFunc(states, func(s entropy.State) bool { return array.Array.States[s] > 0 }); i >= 0 {
-		page, err := service.Jobs(ctx, entropy.JobFilter{Array: array.ID, States: states[i : i+1], Limit: entropy.MaxBatch})
+		page, err := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Array: array.ID, States: states[i : i+1], Limit: entropy.MaxBatch})
 		if err != nil {
 			return err
 		}

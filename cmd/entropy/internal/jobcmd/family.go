@@ -32,7 +32,7 @@ func drawChildren(ctx context.Context, a *cli.App, service cli.Client, j *entrop
 	if j.StartedAt == nil {
 		return nil
 	}
-	page, err := service.Jobs(ctx, entropy.JobFilter{Parent: j.ID, Limit: shownChildren})
+	page, err := service.Jobs(ctx, entropy.JobFilter{OmitEnv: true, Parent: j.ID, Limit: shownChildren})
 	if entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane rejects the filter
 		return nil
 	}

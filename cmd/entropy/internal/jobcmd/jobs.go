@@ -118,6 +118,7 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 	if err != nil {
 		return err
 	}
+	f.filter.OmitEnv = a.Global.Output == cli.OutputText
 	page, err := fullPage(ctx, service, f.filter)
 	if err != nil {
 		return err

@@ -80,7 +80,9 @@ func followMembers(ctx context.Context, service cli.Client, array *entropy.Job, 
 	if array.Array.Retries == nil {
 		return members, nil
 	}
-	retries, err := pages.Collect(pages.Jobs(ctx, service.Jobs, array.RetriesFilter()))
+	filter := array.RetriesFilter()
+	filter.OmitEnv = true
+	retries, err := pages.Collect(pages.Jobs(ctx, service.Jobs, filter))
 	return array.FollowRetries(members, retries), err
 }
 

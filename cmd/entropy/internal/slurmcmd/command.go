@@ -107,6 +107,7 @@ type session struct {
 	name    string
 	service cli.Client // nil before connect
 	failed  bool
+	folds   bool // the command folds the members of the arrays that it names
 
 	arrays  map[entropy.JobID]*entropy.Job // see array
 	reasons map[string]string              // see reason

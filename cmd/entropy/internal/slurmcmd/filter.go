@@ -62,6 +62,13 @@ func (f *filter) prepare(ctx context.Context, s *session) (own entropy.JobFilter
 	return entropy.JobFilter{Name: only(f.names), Queue: only(f.partitions), Tenant: only(f.accounts), States: sources(f.states)}, err
 }
 
+// allowFolding lets the control plane fold members, unless each gets a line or is selected here
+// by name: a member without a name is called by its own command.
+func (f *filter) allowFolding(s *session, own *entropy.JobFilter, each bool) {
+	s.folds = !each && len(f.names) == 0
+	own.Fold = !each && len(f.names) <= 1
+}
+
 // only returns the item of a list that has exactly one.
 func only(items []string) string {
 	if len(items) != 1 {

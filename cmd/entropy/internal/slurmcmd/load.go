@@ -31,7 +31,7 @@ func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*rec
 		return nil, err
 	}
 	for id, index := range newest {
-		f.Array = id
+		f.Array, f.Fold = id, false // later needs the members in order
 		more, err := s.later(ctx, f, index)
 		if err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*rec
 
 // walk calls visit with the jobs that a filter selects, newest first, until it returns false.
 func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*record) bool) error {
-	for j, err := range pages.Jobs(ctx, s.service.Jobs, f) {
+	for j, err := range pages.Jobs(ctx, s.page, f) {
 		if err != nil {
 			return err
 		}
@@ -56,6 +56,28 @@ func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*rec
 		}
 	}
 	return nil
+}
+
+// page lists jobs without their variables. A member that the control plane folded is a copy of
+// the one that stands for it, with its own ID and index, so it is only good for fold.
+func (s *session) page(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+	f.OmitEnv = true
+	page, err := s.service.Jobs(ctx, f)
+	if len(page.Folded) == 0 {
+		return page, err
+	}
+	var all []*entropy.Job
+	for _, j := range page.Jobs {
+		for _, index := range slices.Backward(page.Folded[j.ID]) {
+			member, place := *j, *j.Spec.Array
+			place.Index = index
+			member.ID, member.Spec.Array = entropy.MemberID(place.Of, index), &place
+			all = append(all, &member)
+		}
+		all = append(all, j)
+	}
+	page.Jobs = all
+	return page, err
 }
 
 // later returns the members of the large array f.Array above an index: those that were created
@@ -154,7 +176,7 @@ func (s *session) resolve(ctx context.Context, ref string) (t target, err error)
 		return t, err
 	}
 	number, _ := strconv.ParseUint(m[1], 10, 63) // the pattern allows only what fits
-	page, err := s.service.Jobs(ctx, entropy.JobFilter{Number: number, Limit: 1})
+	page, err := s.service.Jobs(ctx, entropy.JobFilter{Number: number, Limit: 1, OmitEnv: true})
 	if err != nil {
 		return t, err
 	}
@@ -228,7 +250,7 @@ func (s *session) expand(ctx context.Context, t target, states []entropy.State) 
 		}
 		return records, nil
 	}
-	if records, err = s.list(ctx, entropy.JobFilter{Array: t.job.ID, States: states}); err != nil || t.indexes == nil {
+	if records, err = s.list(ctx, entropy.JobFilter{Array: t.job.ID, States: states, Fold: s.folds && t.indexes == nil}); err != nil || t.indexes == nil {
 		return records, err
 	}
 	return slices.DeleteFunc(records, func(r *record) bool {

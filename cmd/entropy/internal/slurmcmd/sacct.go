@@ -207,6 +207,7 @@ func (o *sacct) load(ctx context.Context, s *session) (records []*record, err er
 	if err != nil {
 		return nil, err
 	}
+	o.allowFolding(s, &own, o.each)
 	if len(o.jobs) == 0 {
 		own.ActiveSince = o.start
 		if !o.end.IsZero() {

@@ -304,7 +304,7 @@ func (b *batchJob) setSingleton(ctx context.Context) error {
 		return err
 	}
 	spec := &b.sub.Spec
-	filter := entropy.JobFilter{Name: spec.Name, Limit: entropy.MaxBatch,
+	filter := entropy.JobFilter{OmitEnv: true, Name: spec.Name, Limit: entropy.MaxBatch,
 		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}
 	for j, err := range pages.Jobs(ctx, service.Jobs, filter) {
 		if err != nil {

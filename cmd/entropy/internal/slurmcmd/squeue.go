@@ -150,6 +150,7 @@ func (o *squeue) load(ctx context.Context, s *session) ([]*record, error) {
 		return nil, err
 	}
 	refs := list(o.jobs...)
+	o.allowFolding(s, &own, o.each)
 	if len(refs) == 0 {
 		if len(o.states) == 0 {
 			own.ActiveSince = s.Now().Add(-minJobAge)
@@ -179,6 +180,7 @@ func findOrPrefix(ctx context.Context, s *session, ref string, own entropy.JobFi
 	if ambiguous := short && entropy.ErrorCode(err) == entropy.CodeConflict; !ambiguous && (!errors.Is(err, errNoJob) || slurmID().MatchString(ref)) {
 		return found, err
 	}
+	own.Fold = false
 	found, err = s.list(ctx, own)
 	found = slices.DeleteFunc(found, func(r *record) bool { return !strings.HasPrefix(string(r.ID), ref) })
 	if err == nil && len(found) == 0 {

@@ -1,0 +1,40 @@
+package journal
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// proves J-10: a listing folds only members that never started and stand alike, and omits
+// nothing but the variables, both from events and from records.
+func TestBriefListing(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{unsafe: true})
+	s := loginSpec()
+	s.Name, s.Env[`"}`], s.Env["Z"], s.Queue = `"env":{`, `\"},"`, `\`, "q"
+	changes, m := layOut(t, "a", 8, s)
+	must(t, j, changes...)
+	must(t, j, m[1].change(t, entropy.Hold{}), m[5].change(t, entropy.Hold{}), m[2].change(t, entropy.Reprioritize{Priority: 3}),
+		m[3].change(t, entropy.Cancel{}), m[4].assign(t, "w", 1), m[4].ack(t), m[4].lose(t), m[4].requeue(t))
+	must(t, j, newTracker("a.99").submit(t, entropy.JobSpec{Handler: "h", Queue: "q", Payload: []byte(`{"env":{"a":{}}}`), Env: s.Env}))
+	for range 2 {
+		page, err := j.Jobs(bg, entropy.JobFilter{Queue: "q", OmitEnv: true, Fold: true})
+		if want := (map[entropy.JobID][]int{"a.0": {6, 7}, "a.1": {5}}); err != nil || len(page.Jobs) != 6 || !reflect.DeepEqual(page.Folded, want) {
+			t.Fatalf("%d jobs, folded %v: %v", len(page.Jobs), page.Folded, err)
+		}
+		for _, got := range page.Jobs {
+			want, err := j.Job(bg, got.ID)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want.Spec.Env = nil; !reflect.DeepEqual(got, want.Summary()) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+		if _, err := j.Cut(bg, Cut{Upto: cutOfAll(t, j).Upto}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
