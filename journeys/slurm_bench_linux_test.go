@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
@@ -21,6 +22,11 @@ func BenchmarkSqueue(b *testing.B) {
 		bed.Env = append(bed.Env, fmt.Sprintf("MODULE_%d=%s", i, strings.Repeat(rand.Text(), 8)))
 	}
 	bed.Sh("entropy slurm install --force bin && mkdir here && cd here && sbatch --hold --array=1-10000 --wrap true")
+	for busy := true; busy; { // the submission's events are still being relayed
+		before := cpuTime(b, control.Pid())
+		await.Elapse(time.Second)
+		busy = cpuTime(b, control.Pid())-before > 30*time.Millisecond
+	}
 	for _, command := range []string{"squeue", "squeue -r"} {
 		b.Run(command, func(b *testing.B) {
 			used := -cpuTime(b, control.Pid())
