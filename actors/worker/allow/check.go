@@ -39,6 +39,9 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 			return r, refused("the working directory %s", spec.Cwd)
 		}
 	}
+	if err := p.checkSetup(spec); err != nil {
+		return r, err
+	}
 	switch {
 	case a.Guest() && !p.Guests:
 		return r, refused("other hosts to start programs here, as --launch first requires; set guests: true to allow it")
@@ -52,6 +55,15 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 		return r, refused("commands uploaded with a job, such as %s", program)
 	}
 	return r, err
+}
+
+// checkSetup refuses a setup that can install the job's files. Its environment comes first in
+// PATH, where an allowed program would find them in place of the worker's programs.
+func (p *Policy) checkSetup(spec *entropy.JobSpec) error {
+	if spec.Setup == nil || spec.Project == nil && spec.CountInputs() == 0 || p.Shipped || p.allowsShell() {
+		return nil
+	}
+	return refused("a setup with a project or inputs, because it can put uploaded programs first in PATH; set shipped: true to allow it")
 }
 
 // maxNamed is how many refused variables a message names.
