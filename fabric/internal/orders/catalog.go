@@ -115,9 +115,13 @@ func (k *catalog) of(command string, may func(executor string) bool) (all []*des
 	return all
 }
 
-// CheckArgs returns CodeInvalid if no executor would accept an action's arguments.
+// CheckArgs returns CodeInvalid if no executor would accept an action's arguments, and
+// CodeForbidden if the caller may not use them.
 func (d *Dispatcher) CheckArgs(ctx context.Context, s *entropy.ActionSpec, target string) error {
 	for _, of := range s.Parts() {
+		if err := d.mayFormat(entropy.PrincipalFrom(ctx), of); err != nil {
+			return err
+		}
 		if err := d.checkCommandArgs(ctx, of, target); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package orders
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,4 +69,19 @@ func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
 	_, id, _ := strings.Cut(a.Principal, ":")
 	t, _ := d.tokens.Token(id) // rules and schedules have none
 	return !t.Revoked
+}
+
+// mayFormat refuses Slack blocks from users and their jobs. Blocks are sent unescaped, so they can
+// mention everyone, disguise links and imitate the buttons of an approval request.
+func (d *Dispatcher) mayFormat(who entropy.Principal, s *entropy.ActionSpec) error {
+	var args struct {
+		Blocks json.RawMessage `json:"blocks"` // in any letter case, as the executor reads it
+	}
+	blocks := s.Command == "notify_supplier" && json.Unmarshal(s.Args, &args) == nil && args.Blocks != nil
+	// The level is looked up, because the principal of a follow-up action has only a name.
+	if blocks && (who.Role == entropy.RoleJob || who.Role == entropy.RolePerson && !d.tokens.MayAsk(who.Name, s.Command, true)) {
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user cannot send Slack blocks").
+			WithHint("omit blocks, and put the message in text")
+	}
+	return nil
 }
