@@ -481,3 +481,29 @@ func TestActionBacklog(t *testing.T) {
 		l.asks("again", "", "")
 	})
 }
+
+func TestARefusedResultFailsItsAction(t *testing.T) {
+	for _, attr := range []string{`"result":` + jsonOfSize(entropy.MaxActionSize), `"duration_ms":-1`, `"duration_ms":"long"`} {
+		inOffice(t, func(l *lab) {
+			l.asks("a", "", `,"entity_id":"printer:1"`)
+			l.asks("b", "", `,"entity_id":"printer:1"`)
+			l.says(l.taken("a")[0], "started", "e1", entropy.ReportAccepted)
+			refused := func(executor, typ string) {
+				raw := `{"id":"r","event_type":"action.` + typ + `","attrs":{` + attr + `,"action_id":"a"}}`
+				v, err := l.sys.TakeActionReport(l.t.Context(), "actions.result."+executor, executor, []byte(raw), nil)
+				if err != nil || v.Verdict != entropy.ReportRefused {
+					l.t.Fatalf("%+v, %v", v, err)
+				}
+			}
+			refused("e2", "succeeded")
+			refused("e1", "progress")
+			l.action("a", entropy.ActionStarted)
+			refused("e1", "succeeded")
+			refused("e1", "succeeded")
+			if a := l.action("a", entropy.ActionFailed); !strings.Contains(a.Message, "action.succeeded was refused") {
+				l.t.Errorf("the message is %q", a.Message)
+			}
+			l.taken("b")
+		})
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -284,6 +285,9 @@ func (s *Service) SetAction(ctx context.Context, id entropy.ActionID, verb entro
 // good; after other errors it may be repeated.
 func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.Event) (entropy.ActionVerdict, error) {
 	typ, r, err := entropy.ReadActionReport(executor, &e)
+	if unprocessable(err) && (typ == entropy.ActionSucceededType || typ == entropy.ActionFailedType || typ == entropy.ActionCanceledType) {
+		err = cmp.Or(s.failAttempt(ctx, executor, &e, err), err)
+	}
 	if err != nil {
 		return entropy.ActionVerdict{}, err
 	}
@@ -292,6 +296,24 @@ func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.E
 		return entropy.ActionVerdict{}, err
 	}
 	return v.(entropy.ActionVerdict), nil
+}
+
+// failAttempt ends the attempt whose final report was refused, because its executor sends no other.
+// The action is not retried: its effect may have happened.
+func (s *Service) failAttempt(ctx context.Context, executor string, e *entropy.Event, refusal error) error {
+	var sent entropy.ActionReport
+	_ = json.Unmarshal(e.Attrs, &sent) // a field of the wrong type leaves the others readable
+	if named := entropy.ValidateID("action id", string(sent.ActionID)) == nil; !named || cmp.Or(sent.Executor, executor) != executor {
+		return nil
+	}
+	why := human.Cut("the executor's report "+e.Type+" was refused: "+entropy.AsError(refusal).Message, entropy.MaxMessage)
+	r := entropy.ActionReport{ActionID: sent.ActionID, AttemptID: sent.AttemptID, Executor: executor, Kind: "bad_result", Error: why, Final: true}
+	// With the refused report's ID, a corrected repeat would be answered as accepted.
+	_, err := s.actors.Ask(ctx, string(r.ActionID), &action.Report{Type: entropy.ActionFailedType, ID: entropy.NewID(), Report: r}).Await(ctx)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return nil
+	}
+	return err
 }
 
 // TakeActionRequest handles a request from a queue. It returns nil if no redelivery is needed: the request is

@@ -89,6 +89,6 @@ func (d *Dispatcher) executeDirect(ctx context.Context, t *executor.Task) {
 		_, err = d.system.Load().ReportAction(context.WithoutCancel(ctx), OwnExecutor, entropy.Event{ID: entropy.NewID(), Type: typ, Attrs: attrs})
 	}
 	if err != nil {
-		t.Log.Warn("cannot record the result of an action; it will be executed again", "error", err)
+		t.Log.Warn("cannot record the result of an action", "error", err)
 	}
 }
