@@ -231,7 +231,7 @@ func classify(err error) error {
 			WithHint("check the user in --clickhouse and the password in --clickhouse-password-file")
 	case codeAccessDenied, codeReadonly:
 		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse denied access: %s", x.Message).
-			WithHint("the user needs the CREATE, ALTER, INSERT and SELECT privileges on the database")
+			WithHint("the user needs these privileges on the database: CREATE DATABASE, CREATE TABLE, CREATE VIEW, DROP VIEW, ALTER TABLE, INSERT, SELECT")
 	}
 	return entropy.Errorf(entropy.CodeUnavailable, "ClickHouse error %d: %s", x.Code, x.Message)
 }
