@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/healing"
 	"github.com/entropy-fabric/entropy/fabric/internal/notices"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
@@ -90,7 +90,7 @@ func (c *Control) openOrders(ctx context.Context, opened <-chan struct{}) (err e
 }
 
 func readRoots(path string) (*x509.CertPool, error) {
-	pem, err := os.ReadFile(path)
+	pem, err := smallfile.Read(path)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "read the bus's CA: %v", err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -150,7 +151,7 @@ func ReadRoots(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := smallfile.Read(file)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the CA file: %v", err).WithHint("set --ca-file or ENTROPY_CA_FILE to a readable PEM file")
 	}
@@ -233,7 +234,7 @@ func CheckToken(where, text string) (string, error) {
 
 // fileOr returns the trimmed content of a file, or other when it is not there.
 func fileOr(file, other string) (string, error) {
-	b, err := os.ReadFile(file)
+	b, err := smallfile.Read(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return other, nil

@@ -12,13 +12,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 
 	"filippo.io/age"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
 
 // errDamaged marks stored content that was read but is not what was written. Any other
@@ -64,7 +64,7 @@ func CheckKey(file string) error {
 }
 
 func readKey(file string) (*key, error) {
-	b, err := os.ReadFile(file)
+	b, err := smallfile.Read(file)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the backup key: %v", err).
 			WithHint("check --backup-key-file and the file's owner; for a new location, create a key with: entropy backup keygen FILE")

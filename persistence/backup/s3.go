@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
 
 // bucket keeps backups with a server that speaks the S3 API. Where it is and who asks is
@@ -42,7 +43,7 @@ func openS3(place string) (target, error) {
 		return nil, err
 	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
-		pem, err := os.ReadFile(file)
+		pem, err := smallfile.Read(file)
 		roots := x509.NewCertPool()
 		if err != nil || !roots.AppendCertsFromPEM(pem) {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "AWS_CA_BUNDLE points to %s, which contains no certificate", file)

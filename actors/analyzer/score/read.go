@@ -42,7 +42,7 @@ const maxCases = 10_000_000
 // ReadXES reads the cases of an event log (IEEE 1849-2016), in the order of
 // the file, each event named by its concept:name.
 func ReadXES(r io.Reader) ([]Case, error) {
-	d := xml.NewDecoder(r)
+	d := xml.NewDecoder(textfile.LimitXML(r))
 	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the caller has decoded it
 	if err := openLog(d); err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func ReadSequences(r io.Reader) ([]Case, error) {
 // readTraces reads a table with the columns Features, and Label where the cases are told
 // apart.
 func readTraces(r io.Reader) (cases []Case, err error) {
-	c := csv.NewReader(r)
+	c := csv.NewReader(textfile.LimitLines(r))
 	c.ReuseRecord = true
 	names, err := c.Read()
 	if err != nil {
@@ -183,7 +183,7 @@ func readTraces(r io.Reader) (cases []Case, err error) {
 // row.
 func ReadSeries(name string, r io.Reader) (Series, error) {
 	s := Series{Name: name}
-	c := csv.NewReader(r)
+	c := csv.NewReader(textfile.LimitLines(r))
 	c.ReuseRecord = true
 	if _, err := c.Read(); err != nil {
 		return s, fmt.Errorf("%s: header: %w", name, err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // Outage is a time without power: what runs there is gone.
@@ -45,7 +46,7 @@ const (
 // ReadOutages reads a table with the columns at, for, what and, where it matters, how; times
 // are seconds, or durations such as 90s, 2h or 1d.
 func ReadOutages(r io.Reader) (all []Outage, err error) {
-	rows := csv.NewReader(r)
+	rows := csv.NewReader(textfile.LimitLines(r))
 	rows.FieldsPerRecord = -1
 	rows.TrimLeadingSpace = true
 	rows.Comment = '#'

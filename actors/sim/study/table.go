@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // columns of a workload as CSV, of which only the first three must be there. Times
@@ -20,7 +21,7 @@ var columns = []string{"id", "submit", "runtime", "estimate", "cpus", "gpus", "m
 // ReadCSV reads a workload: a header that names the columns, in any order, and a row
 // per job. Errors name the line.
 func ReadCSV(r io.Reader) (Workload, error) {
-	rows := csv.NewReader(r)
+	rows := csv.NewReader(textfile.LimitLines(r))
 	rows.ReuseRecord = true
 	header, err := rows.Read()
 	if err != nil {

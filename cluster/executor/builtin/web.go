@@ -12,7 +12,6 @@ import (
 	"net/http/httptrace"
 	"net/netip"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
 
 // The kinds of failures of what the built-in executors call; see docs/actions/writing-an-executor.md.
@@ -81,7 +81,7 @@ func authorities(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := smallfile.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("ca: %w", err)
 	}

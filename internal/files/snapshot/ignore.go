@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
@@ -55,7 +56,7 @@ func (rs rules) withFile(file, base string) (rules, error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return rs, nil
 	}
-	text, err := os.ReadFile(file)
+	text, err := smallfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

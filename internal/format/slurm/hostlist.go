@@ -8,8 +8,11 @@ import (
 	"strings"
 )
 
-// maxHosts bounds the names that a host list expands to.
-const maxHosts = 65_536
+// MaxHosts bounds the names that a host list expands to.
+const MaxHosts = 65_536
+
+// maxHostName bounds each of those names, in bytes.
+const maxHostName = 255
 
 // ExpandHosts returns the names in a host list such as "gpu[01-03,7],login".
 func ExpandHosts(list string) ([]string, error) {
@@ -19,9 +22,9 @@ func ExpandHosts(list string) ([]string, error) {
 		switch {
 		case i == len(list) || depth == 0 && strings.IndexByte(", \n", list[i]) >= 0:
 			if i > start {
-				more, ok := expandHost(list[start:i], maxHosts-len(names))
+				more, ok := expandHost(list[start:i], MaxHosts-len(names))
 				if !ok {
-					return nil, fmt.Errorf("invalid host list %.80q", list)
+					return nil, fmt.Errorf("invalid host list %.80q: use a form such as gpu[01-03,7], for at most %d names of %d bytes", list, MaxHosts, maxHostName)
 				}
 				names = append(names, more...)
 			}
@@ -39,7 +42,10 @@ func ExpandHosts(list string) ([]string, error) {
 func expandHost(name string, room int) (names []string, ok bool) {
 	prefix, rest, ranged := strings.Cut(name, "[")
 	if !ranged {
-		return []string{name}, room > 0 && !strings.Contains(name, "]")
+		return []string{name}, room > 0 && len(name) <= maxHostName && !strings.Contains(name, "]")
+	}
+	if strings.Count(rest, "[") >= maxHostName { // each adds a digit, and a level of recursion
+		return nil, false
 	}
 	ranges, suffix, closed := strings.Cut(rest, "]")
 	tails, ok := expandHost(suffix, room)
@@ -58,7 +64,11 @@ func expandHost(name string, room int) (names []string, ok bool) {
 		}
 		for n := first; n <= last; n++ {
 			for _, tail := range tails {
-				names = append(names, fmt.Sprintf("%s%0*d%s", prefix, len(from), n, tail))
+				host := fmt.Sprintf("%s%0*d%s", prefix, min(len(from), maxHostName+1), n, tail)
+				if len(host) > maxHostName {
+					return nil, false
+				}
+				names = append(names, host)
 			}
 		}
 	}

@@ -80,7 +80,8 @@ func TestHosts(t *testing.T) {
 			t.Errorf("%s: %q, %q, %v", list, names, again, err)
 		}
 	}
-	for _, list := range []string{"a[", "a]", "a[2-1]", "a[]", "a[0-999999999]", "a[0-999]b[0-999]"} {
+	for _, list := range []string{"a[", "a]", "a[2-1]", "a[]", "a[0-999999999]", "a[0-999]b[0-999]",
+		strings.Repeat("a", 256), strings.Repeat("a", 255) + "[1-9]", "a[" + strings.Repeat("0", 255) + "-9]", strings.Repeat("[1]", 256)} {
 		if names, err := ExpandHosts(list); err == nil {
 			t.Errorf("%s: %d names", list, len(names))
 		}

@@ -11,13 +11,13 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
 	ch "github.com/ClickHouse/clickhouse-go/v2"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -163,7 +163,7 @@ func (c Config) options() (*ch.Options, error) {
 		o.Auth.Username = name
 	}
 	if c.PasswordFile != "" {
-		b, err := os.ReadFile(c.PasswordFile)
+		b, err := smallfile.Read(c.PasswordFile)
 		if err != nil {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the ClickHouse password: %v", err)
 		}
@@ -181,7 +181,7 @@ func (c Config) options() (*ch.Options, error) {
 }
 
 func roots(path string) (*x509.CertPool, error) {
-	pem, err := os.ReadFile(path)
+	pem, err := smallfile.Read(path)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the ClickHouse CA: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/calendar"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // readCalendar reads an iCalendar file, and prints what was assumed. Whole days are in the named
@@ -23,7 +24,7 @@ func readCalendar(a *cli.App, file, zone string) (c *calendar.Calendar, err erro
 		}
 	}
 	if err := reading(file, func(r io.Reader) (err error) {
-		c, err = calendar.Read(r, local)
+		c, err = calendar.Read(textfile.LimitLines(r), local)
 		return err
 	}); err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
 	"github.com/entropy-fabric/entropy/actors/analyzer/trial"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 const scoreAlarmsLong = `Score the anomalies that a user would see. The events take the same path as imported ones,
@@ -147,7 +148,7 @@ func scoreCaseAlarms(file string) (alarmScore, error) {
 	var lines []line
 	abnormal := map[string]bool{}
 	err := reading(file, func(r io.Reader) error {
-		in := csv.NewReader(r)
+		in := csv.NewReader(textfile.LimitLines(r))
 		in.Comma, in.ReuseRecord = '\t', true
 		for n := 0; ; n++ {
 			row, err := in.Read()

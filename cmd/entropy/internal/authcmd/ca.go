@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
 
 // authorityInfo is what `entropy ca show` prints.
@@ -41,7 +41,7 @@ func caShowCommand(a *cli.App) *cobra.Command {
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(context.Context, []string) error {
 		path := filepath.Join(data, identity.CACertFile)
-		b, err := os.ReadFile(path)
+		b, err := smallfile.Read(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return entropy.Errorf(entropy.CodeNotFound, "%s does not exist", path).
 				WithHint("pass the control plane's data directory with --data; the CA is created when the control plane first starts")

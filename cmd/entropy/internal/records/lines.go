@@ -5,13 +5,19 @@ import (
 	"errors"
 	"io"
 	"strings"
+
+	"github.com/entropy-fabric/entropy"
 )
+
+// maxSkipped bounds the search for the end of a line that is too long: a device may have none.
+const maxSkipped = 256 << 20
 
 // lines hands out the lines of a text, and takes some back.
 type lines struct {
 	in   *bufio.Reader
 	n    int // the number of the line that comes next, from 1
 	back []line
+	err  error // set when a line has no end; nothing more is read
 
 	fenced bool        // it was copied with the marks that a chat puts around it
 	quiet  func() bool // see Options.Quiet
@@ -49,10 +55,17 @@ func (l *lines) read() (line, error) {
 		l.back = l.back[1:]
 		return first, nil
 	}
+	if l.err != nil {
+		return line{}, l.err
+	}
 	got := line{n: l.n}
 	var long []byte
-	for {
+	for size := 0; ; {
 		piece, err := l.in.ReadSlice('\n')
+		if size += len(piece); size > maxSkipped {
+			l.err = entropy.Errorf(entropy.CodeTooLarge, "line %d is longer than %d bytes", l.n, maxSkipped)
+			return got, l.err
+		}
 		if err == nil && long == nil { // the usual case: all of it lies in the buffer
 			got.text = string(piece[:len(piece)-1])
 			l.n++
@@ -108,6 +121,9 @@ func (l *lines) sample(n int, quiet func() bool) (sample []string) {
 // Read hands out the rest as a text, for readers that do not go by lines.
 func (l *lines) Read(p []byte) (int, error) {
 	if len(l.back) == 0 {
+		if l.err != nil {
+			return 0, l.err
+		}
 		return l.in.Read(p)
 	}
 	text := l.back[0].text + "\n"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os/user"
 	"slices"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -48,13 +49,9 @@ func (s *session) identify(ctx context.Context) (me identity, err error) {
 // prepare splits the lists, and returns the part of the filter that the control plane can apply.
 func (f *filter) prepare(ctx context.Context, s *session) (own entropy.JobFilter, err error) {
 	f.users, f.names, f.partitions, f.accounts = list(f.users...), list(f.names...), list(f.partitions...), list(f.accounts...)
-	var hosts []string
-	for _, text := range f.nodes {
-		more, err := slurm.ExpandHosts(text)
-		if err != nil {
-			return own, entropy.Errorf(entropy.CodeInvalid, "%v", err)
-		}
-		hosts = append(hosts, more...)
+	hosts, err := slurm.ExpandHosts(strings.Join(f.nodes, ","))
+	if err != nil {
+		return own, entropy.Errorf(entropy.CodeInvalid, "%v", err)
 	}
 	if f.nodes = hosts; f.me || len(f.users) > 0 {
 		f.caller, err = s.identify(ctx)

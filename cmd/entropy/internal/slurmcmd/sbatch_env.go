@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -29,11 +30,11 @@ var (
 func (b *batchJob) setEnvironment() error {
 	environ := b.environ()
 	if b.script.Options.Has("export-file") {
-		text, err := os.ReadFile(b.script.Options["export-file"])
+		text, err := smallfile.Read(b.script.Options["export-file"])
 		if err != nil {
 			return cli.Usagef("--export-file: %v", err)
 		}
-		environ = strings.Split(string(text), "\x00")
+		environ = strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 })
 	}
 	env, err := slurm.Export(b.script.Options["export"], environ)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -87,11 +88,17 @@ func (b *BatchScript) readNodeFile() error {
 	if !b.Options.Has("nodefile") {
 		return nil
 	}
-	text, err := os.ReadFile(b.Options["nodefile"])
+	text, err := smallfile.Read(b.Options["nodefile"])
 	if err != nil {
 		return cli.Usagef("--nodefile: %v", err)
 	}
-	b.Options["nodelist"] = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(strings.TrimPrefix(string(text), "\ufeff")))), ",")
+	hosts := make(map[string]bool)
+	for name := range strings.FieldsSeq(strings.TrimPrefix(string(text), "\ufeff")) {
+		if hosts[name] = true; len(hosts) > slurm.MaxHosts {
+			return cli.Usagef("--nodefile: the file lists more than %d hosts", slurm.MaxHosts)
+		}
+	}
+	b.Options["nodelist"] = strings.Join(slices.Sorted(maps.Keys(hosts)), ",")
 	return nil
 }
 

@@ -1,0 +1,36 @@
+package textfile
+
+import (
+	"bytes"
+	"io"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const maxLine = 16 << 20
+
+// LimitLines returns a reader that fails after 16 MiB without a line feed. It is for parsers that
+// hold a line of any length in memory, such as encoding/csv.
+func LimitLines(r io.Reader) io.Reader { return &lineLimiter{r: r, end: '\n', what: "a line"} }
+
+// LimitXML is like [LimitLines] for the text between two tags: a large document may be one line.
+func LimitXML(r io.Reader) io.Reader { return &lineLimiter{r: r, end: '<', what: "an XML element"} }
+
+type lineLimiter struct {
+	r      io.Reader
+	end    byte
+	what   string
+	length int // of the current line
+}
+
+func (l *lineLimiter) Read(p []byte) (int, error) {
+	if l.length > maxLine {
+		return 0, entropy.Errorf(entropy.CodeTooLarge, "%s is longer than %d bytes", l.what, maxLine)
+	}
+	n, err := l.r.Read(p)
+	l.length += n
+	if i := bytes.LastIndexByte(p[:n], l.end); i >= 0 {
+		l.length = n - i - 1
+	}
+	return n, err
+}
