@@ -172,7 +172,7 @@ func testGroupRefused(s *suite) {
 
 func heavy() entropy.JobSpec {
 	spec := once()
-	spec.Env = map[string]string{"HEAVY": strings.Repeat("x", 20_000)}
+	spec.Env = map[string]string{"HEAVY": strings.Repeat("x", 100_000)}
 	return spec
 }
 

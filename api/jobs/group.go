@@ -157,7 +157,8 @@ func (g *Group) weigh(a *Array, made int) (size int, err error) {
 	s := &a.Spec
 	each := specSize(s)
 	if most := maxExpanded / min(a.Count, MaxArray); each > most {
-		return 0, core.Errorf(core.CodeTooLarge, "the job spec has %d bytes, but an array of %d members allows at most %d", each, a.Count, most).
+		return 0, core.Errorf(core.CodeTooLarge, "%d members with specs of %d bytes each exceed %d MiB in total; the spec may have %d bytes",
+			a.Count, each, maxExpanded>>20, most).
 			WithHint("export fewer environment variables, pass large data with --input, or submit arrays of up to %d members", maxExpanded/each)
 	}
 	if g.expanded += each * made; g.expanded > maxExpanded {
