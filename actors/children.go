@@ -111,7 +111,9 @@ const maxSizes = 10_000
 // growTree claims room in the parent's tree for n jobs. Call settleSize afterwards.
 func (s *System) growTree(ctx context.Context, by *admission.Request, subs []admission.Submission, n int) (sizeClaim, error) {
 	root := by.Actor().Root()
-	count := func() (int64, error) { return s.cfg.Journal.CountJobs(ctx, entropy.JobFilter{Ancestor: root}) }
+	count := func() (int64, error) {
+		return s.cfg.Journal.CountJobs(ctx, entropy.JobFilter{Ancestor: root, Tenant: by.Actor().TenantName()})
+	}
 	claim, err := s.trees.claimSize(root, n, count)
 	if entropy.ErrorCode(err) != entropy.CodeTooLarge {
 		return claim, err

@@ -52,7 +52,7 @@ func (u *unit) id() entropy.JobID {
 
 func (s *System) newCloning(ctx context.Context, op entropy.Operation, dryRun bool) (*cloning, error) {
 	r, err := s.gate.Begin(ctx, dryRun)
-	return &cloning{s: s, request: r, tickets: make(admission.Tickets), principal: entropy.PrincipalFrom(ctx).String(), op: op,
+	return &cloning{s: s, request: r, tickets: make(admission.Tickets), principal: rights.Scope(entropy.PrincipalFrom(ctx)), op: op,
 		to: make(map[entropy.JobID]entropy.JobID)}, err
 }
 
@@ -266,9 +266,10 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 func (c *cloning) admitArray(ctx context.Context, u *unit, spec *entropy.JobSpec) (*admission.Ticket, error) {
 	x := admission.Retry{Old: u.whole, Array: u.whole, Changes: u.changes, Spec: spec}
 	inherited := !reflect.DeepEqual(spec.Project, u.whole.Spec.Project) || !reflect.DeepEqual(spec.Setup, u.whole.Spec.Setup)
-	if inherited {
-		x.Old = newest(u.members).Current
+	if ticket, err := c.request.AdmitRetry(ctx, x); err != nil || !inherited {
+		return ticket, err
 	}
+	x.Old = newest(u.members).Current
 	return c.request.AdmitRetry(ctx, x)
 }
 

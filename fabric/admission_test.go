@@ -177,11 +177,46 @@ func (l *admissionLab) judge(c *admissionCase, guard *admissionGuard) {
 		return
 	}
 	owner := "person:owner"
-	if w.is("code") || guard.name == "replaced owner" {
+	if w.is("code") {
 		owner = "person:" + c.role
+	} else if guard.name == "replaced owner" {
+		owner = "tenant:blue"
 	}
 	if j, err := s.Job(c.ctx, id); err != nil || j.Principal != owner || j.TenantName() != "blue" {
 		l.t.Errorf("%s by the %s: want a job of %s in tenant blue, got %+v, %v", w.name, c.role, owner, j, err)
+	}
+}
+
+// proves S-5: a job that only claims to retry a member does not bring its code into the array
+func TestClaimedRetry(t *testing.T) {
+	t.Parallel()
+	l, ctx := newAdmissionLab(t), t.Context()
+	l.add("owner", entropy.Submission{ID: "sweep", Array: &entropy.ArraySpec{}, Spec: entropy.JobSpec{Command: []string{"true"}}})
+	l.add("colleague", entropy.Submission{ID: "claim", Spec: entropy.JobSpec{Command: []string{"env"}, RetryOf: "sweep.0", Labels: map[string]string{entropy.LabelRetryOf: "sweep"}}})
+	l.ok(l.root().Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbCancel, IDs: []entropy.JobID{"sweep", "claim"}}))
+	again, err := l.as["owner"].Retry(ctx, "sweep", entropy.Operation{})
+	l.must(err)
+	if j, err := l.root().Job(ctx, entropy.MemberID(again.ID, 0)); err != nil || j.Spec.Command[0] != "true" {
+		t.Errorf("%+v, %v", j, err)
+	}
+}
+
+// A dry run adds up all that the real call would need, so restart_job does not cancel an array in vain.
+func TestDryRunsAddUp(t *testing.T) {
+	t.Parallel()
+	l, ctx := newAdmissionLab(t), t.Context()
+	l.add("owner", entropy.Submission{ID: "sweep", Array: &entropy.ArraySpec{Last: 2}, Spec: entropy.JobSpec{Command: []string{"true"}}})
+	l.ok(l.root().Cancel(ctx, "sweep.0", entropy.Operation{}))
+	limit(entropy.TenantPolicy{MaxQueued: 2})(l)
+	_, refused := byAction("restart_job", false)(&admissionCase{ctx: ctx, client: l.root(), id: "sweep"})
+	if j, err := l.root().Job(ctx, "sweep"); err != nil || refused == nil || j.State.Terminal() {
+		t.Errorf("restart_job: %v, and the array is %+v, %v", refused, j, err)
+	}
+	limit(entropy.TenantPolicy{MaxDisk: 50_000 * entropy.Unit})(l)
+	large := []entropy.Submission{{Spec: entropy.JobSpec{Command: []string{strings.Repeat("x", 30_000)}}}}
+	l.ok(l.as["owner"].CheckSubmit(ctx, large))
+	if _, err := l.as["owner"].CheckSubmit(ctx, slices.Repeat(large, 3)); err == nil {
+		t.Error("three large jobs fit where only one does")
 	}
 }
 
@@ -189,9 +224,10 @@ func (l *admissionLab) judge(c *admissionCase, guard *admissionGuard) {
 var otherFields = map[string]string{
 	"the worker's allowlist and the job's account decide": "Handler Image Cwd Batch Artifacts",
 	"the scheduler applies the tenant's limits":           "Queue Require Resources GPU GPUMemory AnyOf Nodes ConcurrencyKey",
+	"Admit removes those of retries":                      "Labels",
 	"it is charged when it is stored":                     "Checkpoint ArtifactsOn",
 	"the routes confine the job's token and its tunnel":   "Actor Console",
-	"it affects only the job and its tenant":              "Name Labels Preemptible Retry RunTimeout AckTimeout QueueTimeout NotBefore NotAfter RestartStuck NotifyOn",
+	"it affects only the job and its tenant":              "Name Preemptible Retry RunTimeout AckTimeout QueueTimeout NotBefore NotAfter RestartStuck NotifyOn",
 }
 
 // otherRoutes are the routes below /v1/ that change something, and are no way in admissionWays.

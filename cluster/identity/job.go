@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/rights"
@@ -63,9 +64,22 @@ func (a *Authenticator) checkOwner(j *entropy.Job) error {
 	if !ok {
 		return nil
 	}
-	if who, ok := a.User(name); ok && rights.Is(who, j.Principal, j.CreatedAt) && rights.CheckOwner(who, &j.Spec) == nil {
+	if who, ok := a.User(name); ok && rights.Is(who, j.Principal, j.CreatedAt) && rights.CheckOwner(who, &j.Spec) == nil && a.hadToken(name, j.CreatedAt) {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s",
 		j.ID, name, j.TenantName())
+}
+
+// hadToken reports whether a user had a token at a time that is not revoked now. It recognizes a
+// name that was reused under an earlier release, which did not record that.
+func (a *Authenticator) hadToken(name string, at time.Time) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	for _, t := range a.tokens {
+		if t.Role == entropy.RolePerson && t.Name == name && !t.Revoked && !t.CreatedAt.Truncate(time.Millisecond).After(at) {
+			return true
+		}
+	}
+	return false
 }

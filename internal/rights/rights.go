@@ -6,6 +6,7 @@ package rights
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -21,6 +22,14 @@ func User(principal string) (name string, ok bool) {
 // Is reports whether who is the principal that was recorded at a time, and not a later user of that name.
 func Is(who entropy.Principal, principal string, at time.Time) bool {
 	return who.String() == principal && !at.Before(who.Since)
+}
+
+// Scope returns the namespace of a caller's idempotency keys. A removed user of the same name may have used the same keys.
+func Scope(who entropy.Principal) string {
+	if who.Since.IsZero() {
+		return who.String()
+	}
+	return fmt.Sprint(who.String(), " ", who.Since.UnixMilli())
 }
 
 // Newer reports whether a was submitted after b. If b refers to the ID of a newer job, it means a pruned one.

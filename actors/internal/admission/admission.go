@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -44,6 +45,7 @@ type Request struct {
 	lineage *entropy.Lineage
 	actor   *entropy.Job
 	action  bool // the control plane's executor makes the call
+	program bool // a rule, a schedule or a producer requested that action
 	firing  bool // a schedule makes the call
 	dryRun  bool
 	inputs  *content.Checker
@@ -76,11 +78,7 @@ func (g *Gate) Begin(ctx context.Context, dryRun bool) (*Request, error) {
 }
 
 func (g *Gate) request(who entropy.Principal) *Request {
-	r := &Request{gate: g, who: who, owner: who.String(), scope: who.String(), inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
-	if !who.Since.IsZero() { // a removed user of this name may have used the same keys
-		r.scope += fmt.Sprint(" ", who.Since.UnixMilli())
-	}
-	return r
+	return &Request{gate: g, who: who, owner: who.String(), scope: rights.Scope(who), inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
 }
 
 // current returns the rights that a principal, as recorded at a time, has now. It reports false
@@ -100,6 +98,7 @@ func (r *Request) forAction(a *entropy.Action) error {
 	if !ok {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who requested the action, was removed", a.Principal)
 	}
+	r.program = who.Role == "" && !strings.HasPrefix(a.Principal, string(entropy.RoleAdmin)+":")
 	if r.action, r.who = true, who; rights.WroteAction(who, a) { // an owner sees the variables
 		r.owner = a.Principal
 	}

@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"context"
+	"reflect"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -44,7 +45,7 @@ func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.
 }
 
 func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets, known map[entropy.JobID]bool) (func(), error) {
-	policy := r.gate.Policy()
+	policy, unchecked := r.gate.Policy(), map[string][]*entropy.JobSpec{}
 	var claims []claim
 	var held []func()
 	var last *entropy.JobSpec
@@ -53,26 +54,35 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		if known[id] || err != nil {
 			return
 		}
-		if t := tickets[id]; t != nil && t.replaces {
-			jobs = 0
+		if t := tickets[id]; t != nil {
+			jobs += t.extra
 		}
 		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 {
 			claims = append(claims, claim{id, tenantOf(spec), jobs})
 		}
-		if last != nil && last.Array != nil && spec.Array != nil && last.Array.Of == spec.Array.Of && last.Project == spec.Project {
+		if last != nil && last.Array != nil && spec.Array != nil && last.Array.Of == spec.Array.Of && reflect.DeepEqual(last.Project, spec.Project) {
 			return // members share their files, which may be many
 		}
-		var settle func()
-		settle, err = r.charge(ctx, id, spec)
-		held, last = append(held, settle), spec
+		last, err = spec, policy.CheckPriority(tenantOf(spec), spec.Priority)
+		if r.dryRun {
+			unchecked[tenantOf(spec)] = append(unchecked[tenantOf(spec)], spec)
+		} else if err == nil {
+			var settle func()
+			settle, err = r.gate.Disk.ChargeJob(ctx, id, spec)
+			held = append(held, settle)
+		}
 	}
 	for i := range g.Jobs {
 		add(g.Jobs[i].ID, &g.Jobs[i].Spec, 1)
 	}
 	for _, a := range g.Arrays {
-		if a.Unmade() > 0 {
-			add(a.ID, &a.Spec, a.Unmade())
+		if spec := a.Spec; a.Unmade() > 0 {
+			spec.Array = &entropy.ArrayMember{Of: a.ID}
+			add(a.ID, &spec, a.Unmade())
 		}
+	}
+	for _, specs := range unchecked {
+		err = cmp.Or(err, r.gate.Disk.CheckJob(ctx, specs...))
 	}
 	if err == nil && len(claims) > 0 {
 		if err = r.gate.Queued.take(claims, policy, r.dryRun); err == nil && !r.dryRun {
@@ -89,15 +99,4 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		return nil, err
 	}
 	return done, nil
-}
-
-// charge checks a job's priority and charges its storage. Call done whatever the error.
-func (r *Request) charge(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec) (done func(), err error) {
-	if err := r.gate.Policy().CheckPriority(tenantOf(spec), spec.Priority); err != nil {
-		return func() {}, err
-	}
-	if r.dryRun {
-		return func() {}, r.gate.Disk.CheckJob(ctx, spec)
-	}
-	return r.gate.Disk.ChargeJob(ctx, id, spec)
 }

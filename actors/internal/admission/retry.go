@@ -23,8 +23,8 @@ type Retry struct {
 }
 
 // AdmitRetry checks a retry. A job belongs to the user who chose its code, because it runs with their
-// account and variables. So a retry keeps its owner, unless it changes the code or that user could
-// no longer submit it. Then it is the caller's job, and needs the caller's rights.
+// account and variables. So a retry keeps its owner, unless it changes the code. If the owner could
+// no longer submit it, it needs the caller's rights and belongs to no user.
 func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	if r.who.Role == entropy.RoleJob { // the new job would be outside its tree
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
@@ -35,17 +35,25 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	x.Changes.Apply(x.Spec)
 	owner := x.Old.Principal
 	who, kept, err := r.ownerOf(ctx, x.Old)
-	if err == nil && changesCode(x.Changes) {
-		kept, err = false, r.checkChangedCode(ctx, x)
+	switch {
+	case err != nil:
+	case changesCode(x.Changes):
+		who, owner, err = r.who, r.owner, r.checkChangedCode(ctx, x)
+	case !kept && r.program:
+		err = entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who owns job %s, was removed or may no longer submit it", owner, x.Old.ID).
+			WithHint("to run it anyway: entropy retry %s", x.Old.ID)
+	case !kept:
+		who, owner = r.who, "tenant:"+x.Old.TenantName()
 	}
 	if err != nil {
 		return nil, err
 	}
-	if !kept {
-		who, owner = r.who, r.owner
+	caller := r.owner
+	if caller == owner {
+		caller = ""
 	}
-	r.noteCaller(x.Spec, owner)
-	t, err := r.issue(ctx, who, x.Spec, &Ticket{owner: owner, replaces: r.dryRun && Waits(x.Old)}, true)
+	x.Spec.Labels = withLabel(x.Spec.Labels, labelRetriedBy, caller)
+	t, err := r.issue(ctx, who, x.Spec, &Ticket{owner: owner, extra: restartGrowth(x.Old) - 1}, true)
 	if err != nil {
 		return nil, err
 	}
@@ -65,19 +73,33 @@ func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (entropy.Principa
 	return who, ok && rights.CheckOwner(who, &j.Spec) == nil, nil
 }
 
-// noteCaller labels a retry with the caller, unless that is its owner or no label fits.
-func (r *Request) noteCaller(spec *entropy.JobSpec, owner string) {
-	if _, labeled := spec.Labels[labelRetriedBy]; owner == r.owner && !labeled {
-		return
+// restartGrowth returns by how much the queue grows if an unfinished job or array is canceled and
+// retried, which a dry run checks. It returns 1 for a finished one.
+func restartGrowth(j *entropy.Job) int {
+	switch {
+	case j.Array != nil && !j.State.Terminal():
+		n := j.Array.States
+		return int(n[entropy.Failed] + n[entropy.Canceled] + n[entropy.Assigned] + n[entropy.Running])
+	case Waits(j):
+		return 0
 	}
-	labels := make(map[string]string, len(spec.Labels)+1)
-	maps.Copy(labels, spec.Labels)
-	if delete(labels, labelRetriedBy); owner != r.owner && len(labels) < entropy.MaxLabels {
-		labels[labelRetriedBy] = r.owner
+	return 1
+}
+
+// withLabel returns labels with one of them set if it fits, or removed if value is "". It does not modify its argument.
+func withLabel(labels map[string]string, key, value string) map[string]string {
+	if labels[key] == value {
+		return labels
 	}
-	if spec.Labels = labels; len(labels) == 0 {
-		spec.Labels = nil
+	changed := make(map[string]string, len(labels)+1)
+	maps.Copy(changed, labels)
+	if delete(changed, key); value != "" && len(changed) < entropy.MaxLabels {
+		changed[key] = value
 	}
+	if len(changed) == 0 {
+		return nil
+	}
+	return changed
 }
 
 // changesCode reports whether a retry runs code of the caller. A setup, a project and a variable

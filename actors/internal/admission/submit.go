@@ -26,6 +26,8 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 		admitted[i].Submission = subs[i]
 		sub := &admitted[i].Submission
 		sub.Spec.Tenant = cmp.Or(sub.Spec.Tenant, r.who.Within())
+		// Only a retry sets these labels. With the first, a job would stand for a member of an array.
+		sub.Spec.Labels = withLabel(withLabel(sub.Spec.Labels, entropy.LabelRetryOf, ""), labelRetriedBy, "")
 		if r.action && len(sub.Spec.Secrets) > 0 { // permission to request an action is not permission to read a secret
 			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
 				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")

@@ -7,7 +7,7 @@ type Ticket struct {
 	owner    string
 	lineage  *entropy.Lineage
 	refused  error
-	replaces bool // in a dry run: it takes the place of a waiting job, which is canceled first
+	extra    int  // places in the queue that it needs beyond its own; see restartGrowth
 	reserved bool // it is within its tenant's limits, and this is no dry run
 }
 

@@ -75,9 +75,10 @@ func (s *Service) missingFor(ctx context.Context, hashes []string) []string {
 
 // Checker checks the content that the specs of one call name.
 type Checker struct {
-	s     *Service
-	trees map[string]bool  // that have passed
-	used  map[string]int64 // what the caller's tenant has in its jobs and schedules; nil until needed
+	s      *Service
+	tenant string           // for which the following hold
+	trees  map[string]bool  // that have passed
+	used   map[string]int64 // what the caller's tenant has in its jobs and schedules; nil until needed
 }
 
 // NewChecker returns a checker for one call.
@@ -87,6 +88,10 @@ func (s Manager) NewChecker() *Checker {
 
 // Check returns an error unless the caller may use all content that a spec names.
 func (c *Checker) Check(ctx context.Context, spec *entropy.JobSpec) error {
+	if tenant := c.s.confinedTenant(ctx); tenant != c.tenant { // one retry may cover the jobs of several
+		c.tenant, c.used = tenant, nil
+		clear(c.trees)
+	}
 	for _, in := range spec.Inputs {
 		if !in.Dir {
 			if err := c.checkBlob(ctx, in.SHA256, in.Path); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -85,22 +86,27 @@ func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.
 	return done, err
 }
 
-// CheckJob returns the error that ChargeJob would return, and charges nothing. Inputs that are not
-// uploaded yet count with the size that the spec states.
-func (s Manager) CheckJob(ctx context.Context, spec *entropy.JobSpec) error {
-	if s.limits(tenantOf(spec)).none() {
+// CheckJob returns the error that ChargeJob would return for one or more jobs of a tenant, and
+// charges nothing. Inputs that are not uploaded yet count with the size that the spec states.
+func (s Manager) CheckJob(ctx context.Context, specs ...*entropy.JobSpec) error {
+	tenant := tenantOf(specs[0])
+	if s.limits(tenant).none() {
 		return nil
 	}
-	x := &specCharge{record: specSize(spec), inputs: s.inputSizes(spec)}
-	for _, in := range spec.Inputs {
-		key := cmp.Or(in.SHA256, in.Path)
-		x.inputs[key] = cmp.Or(x.inputs[key], in.Size)
+	x := &specCharge{inputs: make(map[string]int64)}
+	for _, spec := range specs {
+		x.record += specSize(spec)
+		maps.Copy(x.inputs, s.inputSizes(spec))
+		for _, in := range spec.Inputs {
+			key := cmp.Or(in.SHA256, in.Path)
+			x.inputs[key] = cmp.Or(x.inputs[key], in.Size)
+		}
+		for _, t := range spec.Trees() {
+			key := cmp.Or(t.SHA256, t.Path)
+			x.inputs[key] = cmp.Or(x.inputs[key], t.Size)
+		}
 	}
-	for _, t := range spec.Trees() {
-		key := cmp.Or(t.SHA256, t.Path)
-		x.inputs[key] = cmp.Or(x.inputs[key], t.Size)
-	}
-	return s.charge(ctx, tenantOf(spec), x.write(true, func(*account) {}))
+	return s.charge(ctx, tenant, x.write(true, func(*account) {}))
 }
 
 // ChargeInputs charges only the inputs of a spec, as for a schedule. With runs, it also refuses

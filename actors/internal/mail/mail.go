@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Config configures a [Service].
@@ -95,7 +96,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 		put.From = entropy.JobID(who.Name)
 	}
 	if m.Key != "" {
-		put.Key = string(operation.DerivedID("mail", put.Principal, m.Key))
+		put.Key = string(operation.DerivedID("mail", rights.Scope(who), m.Key))
 	}
 	v, err := s.put(ctx, to, put)
 	if err != nil {

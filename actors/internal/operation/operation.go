@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Journal is what a [Log] needs of the journal.
@@ -49,7 +50,7 @@ func (l *Log) Lookup(ctx context.Context, op entropy.Operation, verb, entity str
 	if err := entropy.ValidateID("operation id", op.ID); err != nil {
 		return nil, false, err
 	}
-	record = &entropy.OperationRecord{Principal: entropy.PrincipalFrom(ctx).String(), ID: op.ID, Digest: verb + " " + entity, Entity: entity}
+	record = &entropy.OperationRecord{Principal: rights.Scope(entropy.PrincipalFrom(ctx)), ID: op.ID, Digest: verb + " " + entity, Entity: entity}
 	old, err := l.Journal.Operation(ctx, record.Principal, record.ID)
 	switch {
 	case err != nil:

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Actions requests and reads the actions of schedules.
@@ -266,7 +267,7 @@ func (s *Service) FireSchedule(ctx context.Context, name string, op entropy.Oper
 		if err := entropy.ValidateID("operation id", op.ID); err != nil {
 			return entropy.SubmitResult{}, err
 		}
-		id = operation.DerivedID("fire", entropy.PrincipalFrom(ctx).String(), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
+		id = operation.DerivedID("fire", rights.Scope(entropy.PrincipalFrom(ctx)), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
 	}
 	result, err := s.fire(ctx, &now.Schedule, id, nil)
 	if err != nil {

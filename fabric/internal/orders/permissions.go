@@ -66,8 +66,11 @@ func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
 		who, ok := d.conf.User(name)
 		return ok && rights.Requested(who, a) && d.MayAsk(who, a.Spec.Command) == nil
 	}
-	_, id, _ := strings.Cut(a.Principal, ":")
+	role, id, _ := strings.Cut(a.Principal, ":")
 	t, _ := d.tokens.Token(id) // rules and schedules have none
+	if role == string(entropy.RoleProducer) {
+		t = d.tokens.ProducerToken(id)
+	}
 	return !t.Revoked
 }
 

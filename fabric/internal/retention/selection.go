@@ -94,7 +94,11 @@ func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention)
 	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
 	for _, id := range keep.Pinned {
 		pinned[id] = true
-		for j, err := range pages.Jobs(ctx, k.journal.Jobs, entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}}) {
+		retries := entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}}
+		if array, err := k.system.Job(ctx, id); err == nil { // not those of another tenant's pruned array; if in doubt, keep all
+			retries.Tenant = array.TenantName()
+		}
+		for j, err := range pages.Jobs(ctx, k.journal.Jobs, retries) {
 			if err != nil {
 				return nil, err
 			}

@@ -60,11 +60,14 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		_, unknown := known(ctx, a, spec.Name)
 		t, err := service.CreateToken(ctx, spec)
 		if err != nil {
 			return err
 		}
-		if spec.Tenant == "" {
+		if unknown == nil {
+			a.Notef("this renews the expired user %[1]s, who keeps their work; for another person, run entropy user rm %[1]s and add them again", cli.Printable(t.Name))
+		} else if spec.Tenant == "" {
 			warnOfUsedTenant(ctx, a, service, &t.TokenInfo)
 		}
 		server, err := a.Finder().Address()
@@ -99,6 +102,9 @@ func userListCommand(a *cli.App) *cobra.Command {
 				if p.ExpiresAt != nil {
 					until = p.ExpiresAt.UTC().Format(time.RFC3339)
 				}
+				if p.State == entropy.TokenExpired {
+					until = "expired"
+				}
 				t.Row(cli.Printable(p.Name), string(p.Level), cli.Printable(p.Tenant), p.CreatedAt.UTC().Format(time.RFC3339), until, p.ID, cli.Printable(cli.Dash(p.Note)))
 			}
 			return t
@@ -106,7 +112,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// people returns those who may come, by name.
+// people returns the users by name, with those whose token has expired.
 func people(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
 	service, err := a.Connect()
 	if err != nil {
@@ -116,7 +122,13 @@ func people(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(t entropy.TokenInfo) bool { return t.Role != entropy.RolePerson || t.State != entropy.TokenActive })
+	newest := make(map[string]entropy.TokenInfo)
+	for _, t := range all { // oldest first
+		if t.Role == entropy.RolePerson && newest[t.Name].State != entropy.TokenActive {
+			newest[t.Name] = t
+		}
+	}
+	all = slices.DeleteFunc(all, func(t entropy.TokenInfo) bool { return t.ID != newest[t.Name].ID || t.State == entropy.TokenIsRevoked })
 	slices.SortFunc(all, func(x, y entropy.TokenInfo) int { return cmp.Compare(x.Name, y.Name) })
 	return all, nil
 }
