@@ -44,13 +44,13 @@ type (
 // newParts connects the parts. It reads nothing and starts nothing.
 func (s *System) newParts() (p parts) {
 	cfg, trees := &s.cfg, &content.TreeCache{Store: s.cfg.Store}
+	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
+		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal,
+		Actions: cfg.Journal.Actions, Policy: s.policy.Load, Now: cfg.Now})
 	p.actions = actions.New(actions.Config{Journal: cfg.Journal, Operations: s.ops, Bell: s.bell, Clock: s.clock,
 		Policy: s.policy.Load, Logger: cfg.Logger, Orders: cfg.Orders, OnlyCommands: cfg.OnlyCommands,
 		MaxActions: cfg.MaxActions, Waits: cfg.Waits, MayAsk: cfg.MayAsk, CheckArgs: cfg.CheckArgs,
-		MayExecute: cfg.MayExecute, Attending: cfg.Attending})
-	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
-		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal,
-		Policy: s.policy.Load, Now: cfg.Now})
+		MayExecute: cfg.MayExecute, Attending: cfg.Attending, Charge: p.disk.ChargeAction})
 	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
 		Expired: cfg.Expired, Logger: cfg.Logger})
 	p.gate = &admission.Gate{Jobs: s.jobs, Records: s, Content: p.content, Disk: p.disk, Queued: new(admission.Queued),

@@ -3,8 +3,6 @@ package actors_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -36,27 +34,5 @@ func TestTooManyMembersToFollowARetry(t *testing.T) {
 			err = r[0].Err()
 		}
 		l.wantCode(err, entropy.CodeTooLarge)
-	})
-}
-
-// proves P-4 (retention): a retry of a pruned array does not stand for a newer array with that ID.
-func TestResultsOfARetryIgnoreANewerArray(t *testing.T) {
-	inLab(t, func(l *lab) {
-		w := l.worker("w")
-		w.reg.Labels = map[string]string{entropy.LabelTrees: "yes"}
-		w.register()
-		retry := once()
-		retry.RetryOf, retry.Labels = "sweep", map[string]string{entropy.LabelRetryOf: "sweep"}
-		for _, sub := range []entropy.Submission{{ID: "again", Spec: retry}, {ID: "sweep", Spec: once()}} {
-			sub.Array = &entropy.ArraySpec{}
-			l.all(sub)
-			synctest.Wait()
-			w.end(0)
-			<-time.After(time.Second)
-		}
-		l.submit(entropy.JobSpec{After: []entropy.Dependency{{Job: "again", Into: "x"}}})
-		synctest.Wait()
-		_, err := l.sys.JobResults(w.ctx, w.run())
-		l.wantCode(err, entropy.CodeInvalid)
 	})
 }

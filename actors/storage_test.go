@@ -1,6 +1,7 @@
 package actors_test
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -102,5 +103,33 @@ func TestStorageCountsRecords(t *testing.T) {
 			l.t.Fatal(err)
 		}
 		l.wantStored(13_000, 13_600)
+	})
+}
+
+func TestStorageCountsLinesAndActions(t *testing.T) {
+	inLimitedLab(t, func(l *lab) {
+		lines := func(id string, n int) error {
+			sub := ofAnn(id)
+			sub.Array = &entropy.ArraySpec{Lines: slices.Repeat([]string{jsonOfSize(1256)}, n)}
+			return l.offer(sub)
+		}
+		l.wantCode(lines("many", 11), entropy.CodeTooLarge)
+		l.wantCode(lines("few", 4), "")
+		l.wantStored(4000, 4000)
+
+		ctx := entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Name: "ann", Level: entropy.RoleUser, Tenant: "ann"})
+		request := func(id string) error {
+			envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"ship","args":{"a":` + jsonOfSize(8096) + `}}}`
+			_, err := l.sys.RequestAction(ctx, entropy.ActionRequest{Envelope: []byte(envelope)})
+			return err
+		}
+		l.wantCode(request("a"), "")
+		l.wantCode(request("b"), entropy.CodeTooLarge)
+		l.wantStored(8000, 8400)
+		_, err := l.sys.SetAction(ctx, "a", entropy.ActionCancel, entropy.Operation{})
+		l.wantCode(err, "")
+		if u, err := l.sys.DiskUsage(ctx, ""); err != nil || u.Total != 4000 || u.Unpruned < 4000 {
+			l.t.Errorf("after the action has ended: %+v, %v", u, err)
+		}
 	})
 }

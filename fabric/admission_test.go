@@ -377,16 +377,18 @@ func (l *admissionLab) prepare(w *admissionWay, role string, spec entropy.JobSpe
 		}
 		if spec.Actor, spec.Priority = true, 10; role != "viewer" {
 			l.add(role, entropy.Submission{ID: c.id, Spec: spec})
-			c.client = l.startActor()
+			token, err := fabric.JobToken(l.control, l.startJob())
+			l.must(err)
+			c.client = l.dial(token)
 		}
 	}
 	return c
 }
 
-// startActor starts the only queued job, and returns a client with its token.
-func (l *admissionLab) startActor() *entropy.Client {
+// startJob starts the only queued job.
+func (l *admissionLab) startJob() entropy.Held {
 	var held entropy.Held
-	await.Until(l.t, "the actor's assignment", func() bool {
+	await.Until(l.t, "the assignment", func() bool {
 		l.claims++
 		r, err := l.worker.Claim(l.t.Context(), entropy.ClaimRequest{Incarnation: l.incarnation, ClaimSeq: l.claims, Want: 1})
 		l.must(err)
@@ -396,9 +398,7 @@ func (l *admissionLab) startActor() *entropy.Client {
 		return held.JobID != ""
 	})
 	l.ok(l.worker.Ack(l.t.Context(), entropy.AckRequest{Incarnation: l.incarnation, Items: []entropy.Held{held}}))
-	token, err := fabric.JobToken(l.control, held)
-	l.must(err)
-	return l.dial(token)
+	return held
 }
 
 type admissionCall = func(*admissionCase) (entropy.JobID, error)

@@ -207,3 +207,30 @@ func (m *tenantModel) reopen(dir string) {
 		m.as[user] = m.dial(token.Token)
 	}
 }
+
+// proves P-4 (retention): a retry of a pruned array does not stand for a newer array with that ID.
+func TestResultsOfARetryIgnoreANewerArray(t *testing.T) {
+	t.Parallel()
+	l, ctx := openAdmissionLab(t, 1, func(*fabric.ControlConfig) {}), t.Context()
+	s, op := l.control.Service(), entropy.Operation{ID: "again"}
+	sweep := entropy.Submission{ID: "sweep", Array: &entropy.ArraySpec{}, Spec: entropy.JobSpec{Command: []string{"true"}, Artifacts: []string{"*"}}}
+	l.fails = map[entropy.JobID]int{"sweep": 0}
+	l.run(sweep, false)
+	again, err := s.Retry(ctx, "sweep", op)
+	l.must(err)
+	l.fails = map[entropy.JobID]int{"sweep": 7, again.ID: 7}
+	l.finish(again.ID, false)
+	l.changeRetention(func(r *entropy.Retention) { r.Pinned = []entropy.JobID{again.ID} })
+	l.settle(70)
+	l.ok(fabric.PruneAt(ctx, l.control, time.Now().Add(20*oneDay), false))
+	l.run(sweep, false)
+
+	l.ok(onlyResult(s.Submit(ctx, []entropy.Submission{{Spec: entropy.JobSpec{Command: []string{"true"}, After: []entropy.Dependency{{Job: again.ID, Into: "x"}}}}})))
+	asWorker := entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleWorker, Name: "w"})
+	if _, err := s.(entropy.ResultWorkerService).JobResults(asWorker, l.startJob()); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		t.Errorf("the results of the old retry: %v", err)
+	}
+	if next, err := s.Retry(ctx, "sweep", op); err != nil || next.ID == again.ID {
+		t.Errorf("the new array's retry is the old one's: %v", err)
+	}
+}

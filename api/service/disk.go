@@ -32,7 +32,7 @@ type DiskUsage struct {
 	Uploads     int64 `json:"uploads"` // that no job uses; tracked only while the tenant has a limit
 
 	Messages int64 `json:"messages"` // and replies
-	Records  int64 `json:"records"`  // the specs and results of jobs, beyond 4 KiB each
+	Records  int64 `json:"records"`  // the specs and results of jobs, and users' unfinished actions, beyond 4 KiB each
 	// Unpruned is the size of the messages and records of jobs whose files were deleted. It is not
 	// part of Total, but the journal holds it until the jobs are pruned.
 	Unpruned int64 `json:"unpruned"`

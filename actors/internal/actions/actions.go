@@ -120,11 +120,12 @@ func (s *Service) requestAction(ctx context.Context, q *entropy.Asked) (entropy.
 		if old != nil {
 			return entropy.ActionResult{Action: s.actionInfo(old), Duplicate: true}, nil
 		}
-		if err := s.admit(ctx, q); err != nil {
+		done, err := s.admit(ctx, q)
+		if err != nil {
 			return entropy.ActionResult{}, err
 		}
 		v, err := s.actors.Ask(ctx, string(q.ID), &action.Request{Asked: q, Principal: entropy.PrincipalFrom(ctx).String(), Operation: record}).Await(ctx)
-		if err == nil {
+		if done(); err == nil {
 			out := v.(*action.Outcome)
 			if out.Unchanged && tries == 0 && fromOtherSource(out.Action, q) {
 				continue // another source took the id in between
@@ -151,8 +152,9 @@ func (s *Service) mayAsk(ctx context.Context, spec *entropy.ActionSpec) error {
 	return nil
 }
 
-// admit refuses a new action if too many are unfinished, or if no executor accepts its arguments.
-func (s *Service) admit(ctx context.Context, q *entropy.Asked) (err error) {
+// admit refuses a new action if too many are unfinished, if no executor accepts its arguments, or if
+// its tenant has no space for it. Unless it fails, call done once the request is answered.
+func (s *Service) admit(ctx context.Context, q *entropy.Asked) (done func(), err error) {
 	switch {
 	case int(s.backlog.actions.Load()) >= s.cfg.MaxActions:
 		err = entropy.Errorf(entropy.CodeOverloaded, "too many unfinished actions (%d)", s.cfg.MaxActions).
@@ -161,12 +163,14 @@ func (s *Service) admit(ctx context.Context, q *entropy.Asked) (err error) {
 		err = s.cfg.CheckArgs(ctx, &q.Spec, q.Event.EntityID)
 	}
 	if err == nil {
-		return nil
+		if done, err = s.cfg.Charge(ctx, q.ID, q.Envelope); err == nil {
+			return done, nil
+		}
 	}
 	if _, missing := s.action(ctx, q.ID); entropy.ErrorCode(missing) != entropy.CodeNotFound {
-		return missing
+		return func() {}, missing
 	}
-	return err
+	return nil, err
 }
 
 // knownAction looks up an idempotency key. It returns the action that has the key, or the record to write with a

@@ -32,6 +32,7 @@ type Config struct {
 	Clock      *clock.Clock
 	Policy     func() *entropy.Policy
 	Logger     *slog.Logger
+	Charge     func(ctx context.Context, id entropy.ActionID, envelope []byte) (done func(), err error) // to the caller's storage
 
 	// These are documented in actors.Config.
 	Orders       action.Orders

@@ -6,6 +6,7 @@ import (
 	"reflect"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
 )
 
 // Reserve refuses new jobs that exceed their tenants' limits on priority, storage and queued jobs.
@@ -46,6 +47,7 @@ func (g *Gate) existing(ctx context.Context, group *entropy.Group) (map[entropy.
 
 func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets, known map[entropy.JobID]bool) (func(), error) {
 	policy, unchecked := r.gate.Policy(), map[string][]*entropy.JobSpec{}
+	lines, tenantLines := lineSizes(g)
 	var claims []claim
 	var held []func()
 	var last *entropy.JobSpec
@@ -60,7 +62,7 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 {
 			claims = append(claims, claim{id, tenantOf(spec), jobs})
 		}
-		if last != nil && last.Array != nil && spec.Array != nil && last.Array.Of == spec.Array.Of && reflect.DeepEqual(last.Project, spec.Project) {
+		if last != nil && spec.Array != nil && arrayOf(last) == arrayOf(spec) && reflect.DeepEqual(last.Project, spec.Project) {
 			return // members share their files, which may be many
 		}
 		last, err = spec, policy.CheckPriority(tenantOf(spec), spec.Priority)
@@ -68,7 +70,7 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 			unchecked[tenantOf(spec)] = append(unchecked[tenantOf(spec)], spec)
 		} else if err == nil {
 			var settle func()
-			settle, err = r.gate.Disk.ChargeJob(ctx, id, spec)
+			settle, err = r.gate.Disk.ChargeJob(ctx, id, spec, lines[arrayOf(spec)])
 			held = append(held, settle)
 		}
 	}
@@ -81,8 +83,8 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 			add(a.ID, &spec, a.Unmade())
 		}
 	}
-	for _, specs := range unchecked {
-		err = cmp.Or(err, r.gate.Disk.CheckJob(ctx, specs...))
+	for tenant, specs := range unchecked {
+		err = cmp.Or(err, r.gate.Disk.CheckJob(ctx, tenantLines[tenant], specs...))
 	}
 	if err == nil && len(claims) > 0 {
 		if err = r.gate.Queued.take(claims, policy, r.dryRun); err == nil && !r.dryRun {
@@ -99,4 +101,25 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		return nil, err
 	}
 	return done, nil
+}
+
+// lineSizes returns the charges for the lines of members.
+func lineSizes(g *entropy.Group) (byArray map[entropy.JobID]int64, byTenant map[string]int64) {
+	if len(g.Arrays) == 0 {
+		return nil, nil
+	}
+	byArray, byTenant = make(map[entropy.JobID]int64), make(map[string]int64)
+	for i := range g.Jobs {
+		spec := &g.Jobs[i].Spec
+		byArray[arrayOf(spec)] += disk.LineSize(spec)
+		byTenant[tenantOf(spec)] += disk.LineSize(spec)
+	}
+	return byArray, byTenant
+}
+
+func arrayOf(spec *entropy.JobSpec) entropy.JobID {
+	if spec.Array == nil {
+		return ""
+	}
+	return spec.Array.Of
 }

@@ -3,6 +3,7 @@
 package disk
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -36,6 +37,7 @@ type Config struct {
 	LogSize     func(a entropy.AssignmentID, stream string) int64
 	InputHashes func(spec *entropy.JobSpec) []string
 	Jobs        *jobdir.Directory
+	Actions     func(context.Context, entropy.ActionFilter) (entropy.ActionPage, error)
 	Operations  *operation.Log
 	Removal     sync.Locker // see actors.System.RemovalLock
 	Policy      func() *entropy.Policy

@@ -13,13 +13,23 @@ const (
 	// freeRecord is how many bytes of a spec, and of a result, do not count. Ordinary jobs stay
 	// below it, so that a tenant's history does not use up its quota.
 	freeRecord = 4 << 10
+	// freeLine is the same for the line of each member of an array.
+	freeLine = 256
 	// messageOverhead is charged for the event that holds a message, so that small ones count too.
 	messageOverhead = 256
 )
 
 func specSize(spec *entropy.JobSpec) int64 {
 	text, _ := json.Marshal(spec) // a spec that does not encode is never stored
-	return max(0, int64(len(text))-freeRecord)
+	return max(0, int64(len(text))-LineSize(spec)-freeRecord)
+}
+
+// LineSize returns what a member of an array is charged for its own line.
+func LineSize(spec *entropy.JobSpec) int64 {
+	if spec.Array == nil {
+		return 0
+	}
+	return max(0, int64(len(spec.Env[entropy.EnvLine]))-freeLine)
 }
 
 func resultSize(j *entropy.Job) int64 { return max(0, int64(len(j.Result))-freeRecord) }
@@ -66,15 +76,21 @@ func (x *specCharge) write(runs bool, then func(*account)) write {
 		then: func(a *account) error { then(a); return nil }}
 }
 
-// ChargeJob charges the spec and the inputs of a new job, once for all members of an array. Call
-// done when the job is recorded or refused, whatever the error.
-func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec) (done func(), err error) {
+// ChargeJob charges the spec and the inputs of a new job, once for all members of an array, and
+// the sum of their [LineSize]. Call done when the job is recorded or refused, whatever the error.
+func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec, lines int64) (done func(), err error) {
 	done = func() {}
 	if s.limits(tenantOf(spec)).none() {
 		return done, nil
 	}
-	x := &specCharge{id: jobOrArray(id, spec), record: specSize(spec), inputs: s.inputSizes(spec)}
-	err = s.charge(ctx, tenantOf(spec), x.write(true, func(a *account) {
+	x := &specCharge{id: jobOrArray(id, spec), record: specSize(spec) + lines, inputs: s.inputSizes(spec)}
+	return s.hold(ctx, tenantOf(spec), x, "the job", true)
+}
+
+// hold counts a charge, also in a new measurement, until done is called.
+func (s *Service) hold(ctx context.Context, tenant string, x *specCharge, what string, runs bool) (done func(), err error) {
+	done = func() {}
+	w := x.write(runs, func(a *account) {
 		a.count.addSpec(x)
 		a.admitted[x] = true
 		done = func() {
@@ -82,18 +98,20 @@ func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.
 			defer a.Unlock()
 			delete(a.admitted, x)
 		}
-	}))
+	})
+	w.what = what
+	err = s.charge(ctx, tenant, w)
 	return done, err
 }
 
 // CheckJob returns the error that ChargeJob would return for one or more jobs of a tenant, and
 // charges nothing. Inputs that are not uploaded yet count with the size that the spec states.
-func (s Manager) CheckJob(ctx context.Context, specs ...*entropy.JobSpec) error {
+func (s Manager) CheckJob(ctx context.Context, lines int64, specs ...*entropy.JobSpec) error {
 	tenant := tenantOf(specs[0])
 	if s.limits(tenant).none() {
 		return nil
 	}
-	x := &specCharge{inputs: make(map[string]int64)}
+	x := &specCharge{record: lines, inputs: make(map[string]int64)}
 	for _, spec := range specs {
 		x.record += specSize(spec)
 		maps.Copy(x.inputs, s.inputSizes(spec))

@@ -42,7 +42,7 @@ func (l limits) check(c *usage, w *write) error {
 		// Otherwise a tenant could fill the disk by sending and deleting in turn.
 		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: the journal still holds %s of messages and records that tenant %s deleted",
 			human.Size(c.Unpruned), l.tenant).
-			WithHint("ask an operator to prune their jobs, or to raise the limit: entropy tenant set %s --max-disk %dM", l.tenant, 2*c.Unpruned>>20)
+			WithHint("ask an operator to prune them, or to raise the limit: entropy tenant set %s --max-disk %dM", l.tenant, 2*c.Unpruned>>20)
 	case l.storage > 0 && w.newWork && c.produced() >= l.storage:
 		return entropy.Errorf(entropy.CodeForbidden, "storage quota exceeded: tenant %s uses %s of its %s%s",
 			l.tenant, human.Size(c.produced()), human.Size(l.storage), describe(c.producedParts())).
@@ -64,7 +64,7 @@ func (c *usage) producedParts() []part {
 
 func (c *usage) parts() []part {
 	return append(c.producedParts(),
-		part{"inputs", c.Inputs}, part{"checkpoints", c.Checkpoints}, part{"job records", c.Records}, part{"unused uploads", c.Uploads})
+		part{"inputs", c.Inputs}, part{"checkpoints", c.Checkpoints}, part{"records", c.Records}, part{"unused uploads", c.Uploads})
 }
 
 // describe lists the parts that are not empty in parentheses, the largest first.

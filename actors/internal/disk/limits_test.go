@@ -25,7 +25,7 @@ func TestCheckJob(t *testing.T) {
 	} {
 		count := &usage{DiskUsage: entropy.DiskUsage{Unpruned: c.unpruned}}
 		m.accounts.account("ann").count, c.spec.Tenant = count, "ann"
-		if err := m.CheckJob(t.Context(), &c.spec); (err == nil) != c.fits || count.total() != 0 {
+		if err := m.CheckJob(t.Context(), 0, &c.spec); (err == nil) != c.fits || count.total() != 0 {
 			t.Errorf("%s: %v, and %d bytes were charged", name, err, count.total())
 		}
 	}

@@ -130,7 +130,7 @@ func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy
 		}
 	}
 	if err == nil && s.cfg.Store != nil {
-		err = m.uploads(tenant)
+		err = cmp.Or(m.uploads(tenant), m.actions(ctx, tenant))
 	}
 	m.rank()
 	return m.usage, err
@@ -158,7 +158,7 @@ func (m *measurement) job(j *entropy.Job) error {
 	}
 	sum.Finished = sum.Finished && j.State.Terminal()
 	if j.FilesDeletedAt != nil {
-		m.Unpruned += mailSize(j) + resultSize(j)
+		m.Unpruned += mailSize(j) + resultSize(j) + LineSize(&j.Spec)
 	} else {
 		if inputs := m.inputs(&j.Spec); !sum.hasFiles { // the members of an array share them, and the spec
 			sum.hasFiles = true
@@ -168,7 +168,8 @@ func (m *measurement) job(j *entropy.Job) error {
 		}
 		m.Messages += mailSize(j)
 		m.Records += resultSize(j)
-		sum.Bytes += mailSize(j) + resultSize(j)
+		m.addSpec(&specCharge{id: id, record: m.specs[id] + LineSize(&j.Spec)})
+		sum.Bytes += mailSize(j) + resultSize(j) + LineSize(&j.Spec)
 		for _, f := range j.AllArtifacts() {
 			size := m.s.storedSize(f.SHA256, f.Size) // retention may have removed it
 			m.add(&m.Artifacts, f.SHA256, size)

@@ -43,7 +43,7 @@ func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 	t.Row("Output", human.Size(u.Output))
 	t.Row("Checkpoints", human.Size(u.Checkpoints))
 	t.Row("Messages", human.Size(u.Messages))
-	t.Row("Job records", human.Size(u.Records))
+	t.Row("Records", human.Size(u.Records))
 	t.Row("Unused uploads", human.Size(u.Uploads))
 	if u.Unpruned > 0 {
 		t.Row("Awaiting prune", human.Size(u.Unpruned)+" (not in the total)")
