@@ -133,3 +133,13 @@ func TestStorageCountsLinesAndActions(t *testing.T) {
 		}
 	})
 }
+
+func TestStorageForgetsRefusedJobs(t *testing.T) {
+	inLimitedLab(t, func(l *lab) {
+		sub := ofAnn("refused")
+		sub.Spec.Env, sub.Spec.After = map[string]string{"A": jsonOfSize(4096 + 6000)}, []entropy.Dependency{{Job: "missing"}}
+		l.wantCode(l.offer(sub), entropy.CodeNotFound)
+		sub.ID, sub.Spec.After = "accepted", nil
+		l.wantCode(l.offer(sub), "")
+	})
+}

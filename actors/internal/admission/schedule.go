@@ -32,7 +32,7 @@ func (g *Gate) AdmitSchedule(ctx context.Context, s *entropy.ScheduleSpec) error
 			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
 		}
 	}
-	return g.Disk.ChargeInputs(ctx, &s.Job, false)
+	return g.Disk.ChargeInputs(ctx, &s.Job)
 }
 
 // BeginFiring begins the request of a schedule. Whoever fires it, the job belongs to the user who

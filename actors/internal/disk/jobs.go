@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -91,12 +92,16 @@ func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.
 func (s *Service) hold(ctx context.Context, tenant string, x *specCharge, what string, runs bool) (done func(), err error) {
 	done = func() {}
 	w := x.write(runs, func(a *account) {
+		before := a.count.total()
 		a.count.addSpec(x)
+		grew := a.count.total() > before
 		a.admitted[x] = true
 		done = func() {
 			a.Lock()
 			defer a.Unlock()
-			delete(a.admitted, x)
+			if delete(a.admitted, x); grew {
+				a.freshUntil = time.Time{} // it may not have been recorded, so this count must refuse nothing
+			}
 		}
 	})
 	w.what = what
@@ -127,14 +132,11 @@ func (s Manager) CheckJob(ctx context.Context, lines int64, specs ...*entropy.Jo
 	return s.charge(ctx, tenant, x.write(true, func(*account) {}))
 }
 
-// ChargeInputs charges only the inputs of a spec, as for a schedule. With runs, it also refuses
-// the spec if the tenant has no space left.
-func (s Manager) ChargeInputs(ctx context.Context, spec *entropy.JobSpec, runs bool) error {
-	if s.limits(tenantOf(spec)).none() {
-		return nil
-	}
-	x := &specCharge{inputs: s.inputSizes(spec)}
-	return s.charge(ctx, tenantOf(spec), x.write(runs, func(a *account) { a.count.addSpec(x) }))
+// ChargeInputs charges only the inputs of a spec, for a schedule.
+func (s Manager) ChargeInputs(ctx context.Context, spec *entropy.JobSpec) error {
+	done, err := s.hold(ctx, tenantOf(spec), &specCharge{inputs: s.inputSizes(spec)}, "the job", false)
+	done()
+	return err
 }
 
 // ChargeMessage charges a message to the tenant of the job that receives it. Unless it fails, call
