@@ -57,6 +57,7 @@ func (c *Client) callOnce(ctx context.Context, q call) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSlow)
 	defer cancel()
 	if q.wait > 0 {
+		c.locate(ctx) // first, or finding the server would end this very request
 		var leave context.CancelCauseFunc
 		ctx, leave = context.WithCancelCause(ctx)
 		defer leave(nil)
