@@ -156,7 +156,7 @@ const maxExpanded = MaxGroupSize * (MaxArray / ArrayPiece)
 func (g *Group) weigh(a *Array, made int) (size int, err error) {
 	s := &a.Spec
 	each := specSize(s)
-	if most := maxExpanded / min(a.Count, MaxArray); each > most {
+	if most := maxExpanded / min(max(a.Count, 1), MaxArray); each > most {
 		return 0, core.Errorf(core.CodeTooLarge, "%d members with specs of %d bytes each exceed %d MiB in total; the spec may have %d bytes",
 			a.Count, each, maxExpanded>>20, most).
 			WithHint("export fewer environment variables, pass large data with --input, or submit arrays of up to %d members", maxExpanded/each)
@@ -175,7 +175,8 @@ func (g *Group) weigh(a *Array, made int) (size int, err error) {
 
 // AddArray adds an array whose members the caller made itself, from a template.
 func (g *Group) AddArray(a *Array, members []GroupJob) error {
-	if err := g.addID(a.ID); err != nil {
+	_, tooLarge := g.weigh(a, len(members))
+	if err := firstError(tooLarge, g.addID(a.ID)); err != nil {
 		return err
 	}
 	g.Arrays = append(g.Arrays, a)

@@ -31,3 +31,12 @@ func TestArraySpecLimit(t *testing.T) {
 		}
 	}
 }
+
+// proves J-10: a retry cannot enlarge an array's spec beyond the limit
+func TestRetriedArraySpecLimit(t *testing.T) {
+	g, _ := jobs.NewGroup(nil, "me", time.Time{})
+	a := &jobs.Array{ID: "a", Count: jobs.MaxArray, Spec: jobs.JobSpec{Env: map[string]string{"A": strings.Repeat("x", 66<<10)}}}
+	if err := g.AddArray(a, nil); core.ErrorCode(err) != core.CodeTooLarge {
+		t.Error(err)
+	}
+}
