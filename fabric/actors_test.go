@@ -75,7 +75,8 @@ func documentedRoutes(t *testing.T) (routes []string) {
 
 // openToJobs are the routes that name no job, and do not refuse a job token outright.
 var openToJobs = []string{"POST /v1/jobs", "GET /v1/jobs", "POST /v1/wait", "POST /v1/bulk", "GET /v1/events", "HEAD /v1/blobs/{sha256}",
-	"PUT /v1/blobs/{sha256}", "PUT /v1/uploads/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates", "POST /v1/directories/probe", "GET /v1/session"}
+	"PUT /v1/blobs/{sha256}", "PUT /v1/uploads/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates", "POST /v1/directories/probe",
+	"GET /v1/session", "GET /v1/workers", "GET /v1/policy", "GET /v1/tenants"}
 
 // A job token reaches its own tree and nothing else, by any route. It survives a restart, is
 // stored nowhere, and ends with its attempt.

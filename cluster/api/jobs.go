@@ -112,6 +112,8 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
 	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
 	f.OmitEnv, f.Fold = q.flag("omit_env"), q.flag("fold")
+	self := callingJob(r.Context())
+	byOwnNumber := self != nil && f.Number != 0 && f.Selects(self) // as in $SLURM_JOB_ID
 	if err := cmp.Or(q.err(), ownTenant(r.Context(), &f.Tenant), s.ownTree(r.Context(), &f)); err != nil {
 		return err
 	}
@@ -119,7 +121,9 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	page.Jobs = onlyDescendants(r.Context(), page.Jobs)
+	if page.Jobs = onlyDescendants(r.Context(), page.Jobs); byOwnNumber {
+		page.Jobs = []*entropy.Job{self.Summary()}
+	}
 	folded := map[entropy.JobID][]int{} // only of the jobs that the caller sees
 	for i, j := range page.Jobs {
 		if indexes := page.Folded[j.ID]; indexes != nil {

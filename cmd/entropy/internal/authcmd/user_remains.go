@@ -24,16 +24,24 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 	if err := noteSchedules(ctx, a, service, user, true); err != nil {
 		return err
 	}
-	page, err := service.Jobs(ctx,
-		entropy.JobFilter{OmitEnv: true, User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
-	if err != nil {
-		return err
-	}
-	for _, j := range page.Jobs {
-		a.Notef("job %s%s is still %s", j.ID, human.InBrackets(cli.Printable(j.Spec.Name)), j.State)
-	}
-	if page.Next != "" {
-		a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", user)
+	named := make(map[entropy.JobID]bool)
+	unfinished := entropy.JobFilter{OmitEnv: true, User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal)}
+	for j, err := range pages.Jobs(ctx, service.Jobs, unfinished) {
+		if err != nil {
+			return err
+		}
+		kind, id, state := "job", j.ID, string(j.State)
+		if j.Spec.Array != nil {
+			kind, id, state = "array", j.Spec.Array.Of, "unfinished"
+		}
+		if named[id] {
+			continue
+		}
+		if named[id] = true; len(named) > listedJobs {
+			a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", user)
+			break
+		}
+		a.Notef("%s %s%s is still %s", kind, id, human.InBrackets(cli.Printable(j.Spec.Name)), state)
 	}
 	return noteActions(ctx, a, service, principal)
 }

@@ -10,12 +10,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // An actor that is a script calls entropy many times. What those calls share, such as the
@@ -81,14 +83,46 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 	if sub.ID != "" || sub.IdempotencyKey != "" {
 		return nil
 	}
-	var work any = sub
+	stable := *sub
+	var work any = &stable
 	if notBefore != "" {
-		timeless := *sub
-		timeless.Spec.NotBefore = nil
-		work = []any{&timeless, notBefore}
+		stable.Spec.NotBefore, work = nil, []any{&stable, notBefore}
+	}
+	if sub.Spec.Batch != nil {
+		omitSurroundings(a, &stable.Spec)
 	}
 	sub.IdempotencyKey, err = childKey(a, work)
 	return err
+}
+
+// localVariable matches the variables that describe the host, the account or the shell of an attempt.
+var localVariable = lazyregexp.New(`^(_|HOME|HOSTNAME|LOGNAME|(OLD)?PWD|PATH|SHELL|SHLVL|USER|SLURM_SUBMIT_HOST|ENTROPY_.*)$`)
+
+// omitSurroundings removes from a spec what sbatch records of the place where it runs, which
+// differs in the next attempt. It does not modify what the spec shares.
+func omitSurroundings(a *cli.App, spec *entropy.JobSpec) {
+	temp, attempt := a.Env("TMPDIR"), a.Env("ENTROPY_ASSIGNMENT_ID")
+	general := func(text string) string {
+		if temp != "" {
+			text = strings.ReplaceAll(text, temp, "$TMPDIR")
+		}
+		if attempt != "" && strings.Contains(text, attempt) { // its workspace is named after it
+			text = regexp.MustCompile(`(/[^\s:=]*)?`+regexp.QuoteMeta(attempt)).ReplaceAllLiteralString(text, "$WORKSPACE")
+		}
+		return text
+	}
+	batch := *spec.Batch
+	batch.Dir, batch.Copy, batch.Exclude, batch.Script = entropy.Directory{Path: general(batch.Dir.Path)}, false, nil, general(batch.Script)
+	for _, variables := range []*map[string]string{&spec.Env, &batch.Variables} {
+		kept := make(map[string]string)
+		for name, value := range *variables {
+			if !localVariable().MatchString(name) {
+				kept[name] = general(value)
+			}
+		}
+		*variables = kept
+	}
+	spec.Batch = &batch
 }
 
 // childIDs returns what makes the IDs for the jobs of a file. Those refer to each other by ID,
