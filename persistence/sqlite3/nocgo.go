@@ -28,6 +28,7 @@ type connection interface {
 	driver.ExecerContext
 	driver.QueryerContext
 	AutoCommit() bool
+	RegisterFunc(name string, impl any, pure bool) error
 }
 
 // Error is what SQLite says of a failure.
