@@ -64,7 +64,7 @@ func CheckSecrets(who entropy.Principal, tenant string) error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s",
-		tenant, who.Name, who.Tenant).WithHint("use your own tenant: --tenant %s", who.Tenant)
+		tenant, who.Name, who.Tenant).WithHint("ask an admin or a user of that tenant, or create your own with --tenant %s", who.Tenant)
 }
 
 // CheckOwner returns an error unless the role and tenant of who allow a job with this spec.

@@ -40,6 +40,7 @@ type Gate struct {
 type Request struct {
 	gate    *Gate
 	who     entropy.Principal // whose rights apply
+	caller  string            // as recorded; of an action, its requester
 	owner   string
 	scope   string
 	lineage *entropy.Lineage
@@ -78,7 +79,8 @@ func (g *Gate) Begin(ctx context.Context, dryRun bool) (*Request, error) {
 }
 
 func (g *Gate) request(who entropy.Principal) *Request {
-	return &Request{gate: g, who: who, owner: who.String(), scope: rights.Scope(who), inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
+	return &Request{gate: g, who: who, caller: who.String(), owner: who.String(), scope: rights.Scope(who),
+		inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
 }
 
 // current returns the rights that a principal, as recorded at a time, has now. It reports false
@@ -99,7 +101,7 @@ func (r *Request) forAction(a *entropy.Action) error {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who requested the action, was removed", a.Principal)
 	}
 	r.program = who.Role == "" && !strings.HasPrefix(a.Principal, string(entropy.RoleAdmin)+":")
-	if r.action, r.who = true, who; rights.WroteAction(who, a) { // an owner sees the variables
+	if r.action, r.who, r.caller = true, who, a.Principal; rights.WroteAction(who, a) { // an owner sees the variables
 		r.owner = a.Principal
 	}
 	return nil

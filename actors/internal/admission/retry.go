@@ -39,16 +39,16 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	case err != nil:
 	case changesCode(x.Changes):
 		who, owner, err = r.who, r.owner, r.checkChangedCode(ctx, x)
-	case !kept && r.program:
+	case !kept && (r.program || rights.CheckOwner(r.who, x.Spec) != nil):
 		err = entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who owns job %s, was removed or may no longer submit it", owner, x.Old.ID).
-			WithHint("to run it anyway: entropy retry %s", x.Old.ID)
+			WithHint("an admin or a user of tenant %s can run: entropy retry %s", x.Old.TenantName(), x.Old.ID)
 	case !kept:
 		who, owner = r.who, "tenant:"+x.Old.TenantName()
 	}
 	if err != nil {
 		return nil, err
 	}
-	caller := r.owner
+	caller := r.caller
 	if caller == owner {
 		caller = ""
 	}

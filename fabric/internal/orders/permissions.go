@@ -1,11 +1,13 @@
 package orders
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/reflex"
@@ -57,6 +59,9 @@ func (d *Dispatcher) forRequester(handle executor.Handler) executor.Handler {
 		if !d.stillAllowed(&a.Action) {
 			return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: %s was removed, or may no longer request %s", a.Principal, a.Spec.Command)
 		}
+		if err := d.checkTarget(ctx, &a.Action); err != nil {
+			return nil, err
+		}
 		return handle(rights.WithAction(ctx, &a.Action), t)
 	}
 }
@@ -87,4 +92,35 @@ func (d *Dispatcher) mayFormat(who entropy.Principal, s *entropy.ActionSpec) err
 			WithHint("omit blocks, and put the message in text")
 	}
 	return nil
+}
+
+// checkTarget refuses an action on a job that was submitted after the request. The request may
+// have meant a pruned job with the same ID.
+func (d *Dispatcher) checkTarget(ctx context.Context, a *entropy.Action) error {
+	kind, id := jobs.Concerns(a.Spec.Command, a.Spec.Args, a.Target)
+	if kind != entropy.KindJob || id == "" {
+		return nil
+	}
+	j, err := d.service.Job(ctx, entropy.JobID(id))
+	if err == nil {
+		j, err = rights.Submitted(ctx, d.service, j)
+	}
+	if err != nil || !j.CreatedAt.After(d.firstRequested(ctx, a)) {
+		return err
+	}
+	return executor.Final(fmt.Errorf("job %s was submitted after this request, which may mean an earlier job with that ID; request the action again", id),
+		string(entropy.CodeConflict))
+}
+
+// firstRequested returns when an action was requested, or the for_each or replayed action that it comes from.
+func (d *Dispatcher) firstRequested(ctx context.Context, a *entropy.Action) time.Time {
+	for a.CausationID != "" {
+		cause, err := d.service.Action(ctx, entropy.ActionID(a.CausationID))
+		replayed := cause.Spec.Command == a.Spec.Command && cause.Target == a.Target && bytes.Equal(cause.Spec.Args, a.Spec.Args)
+		if err != nil || !cause.CreatedAt.Before(a.CreatedAt) || !replayed && cause.Spec.Command != entropy.CommandForEach {
+			break
+		}
+		a = &cause.Action
+	}
+	return a.CreatedAt
 }
