@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"syscall"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -44,4 +45,22 @@ func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.Chec
 		return s.fault("link checkpoints", err)
 	}
 	return nil
+}
+
+// CheckpointFiles returns the sizes of a job's checkpoint files by inode, which shows those that jobs share.
+func (s *Store) CheckpointFiles(job entropy.JobID) (map[uint64]int64, error) {
+	if err := entropy.ValidateID("job id", string(job)); err != nil {
+		return nil, err
+	}
+	parts, err := os.ReadDir(s.path(checkpointDir, string(job)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, s.fault("look for checkpoints", err)
+	}
+	sizes := make(map[uint64]int64, len(parts))
+	for _, e := range parts {
+		if info, err := e.Info(); err == nil { // otherwise it was just removed
+			sizes[info.Sys().(*syscall.Stat_t).Ino] = info.Size()
+		}
+	}
+	return sizes, nil
 }

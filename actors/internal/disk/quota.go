@@ -231,7 +231,7 @@ func (s Manager) ChargeCheckpoint(ctx context.Context, id entropy.JobID, size in
 		needs: func(*usage) int64 { return max(size, 0) },
 		then: func(a *account) error {
 			if keep {
-				a.count.setCheckpoints(id, a.count.checkpoints[id]+max(size, 0))
+				a.count.addCheckpoint(id, max(size, 0))
 			}
 			return nil
 		}})
@@ -245,8 +245,8 @@ func (s Manager) ReweighCheckpoints(j *entropy.Job) {
 	a := s.accounts.account(j.TenantName())
 	a.Lock()
 	defer a.Unlock()
-	if size, _, err := s.cfg.Store.WeighCheckpoints(j.ID); err == nil && a.count != nil { // else the next measurement has it
-		a.count.setCheckpoints(j.ID, size)
+	if a.count != nil {
+		_, _ = s.weighCheckpoints(a.count, j.ID) // after an error, the next measurement has it
 	}
 }
 

@@ -17,7 +17,8 @@ const largestJobs = 20
 type usage struct {
 	entropy.DiskUsage
 	content     map[string]int64 // sizes by hash
-	checkpoints map[entropy.JobID]int64
+	checkpoints map[entropy.JobID]jobCheckpoints
+	links       map[link]int            // how many jobs have a checkpoint file
 	specs       map[entropy.JobID]int64 // by job or array; only those that count
 	unused      map[string]bool         // hashes of the uploads that nothing uses
 }
@@ -53,13 +54,6 @@ func (c *usage) addUpload(hash string, size int64) {
 	c.add(&c.Uploads, hash, size)
 	if unused {
 		c.unused[hash] = true
-	}
-}
-
-func (c *usage) setCheckpoints(id entropy.JobID, size int64) {
-	c.Checkpoints += size - c.checkpoints[id]
-	if c.checkpoints[id] = size; size == 0 {
-		delete(c.checkpoints, id)
 	}
 }
 
@@ -100,7 +94,8 @@ type measurement struct {
 
 // measure reads what a tenant stores. It drops from staged the attempts that have ended.
 func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy.AssignmentID]map[string]int64) (*usage, error) {
-	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]int64{}, specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
+	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
+		specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
 		map[entropy.JobID]*jobUsage{}, map[entropy.AssignmentID]bool{}}
 	for j, err := range pages.Jobs(ctx, s.cfg.Jobs.Journal.Jobs, entropy.JobFilter{Tenant: tenant}) {
 		if err == nil && j.FilesDeletedAt == nil && (j.Attempt > 1 || j.Attempt == 1 && j.State != entropy.Succeeded) {
@@ -187,8 +182,7 @@ func (m *measurement) job(j *entropy.Job) error {
 	if j.Spec.Checkpoint == nil || m.s.cfg.Store == nil {
 		return nil
 	}
-	size, _, err := m.s.cfg.Store.WeighCheckpoints(j.ID)
-	m.setCheckpoints(j.ID, size)
+	size, err := m.s.weighCheckpoints(m.usage, j.ID)
 	sum.Bytes += size
 	return err
 }
