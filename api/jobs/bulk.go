@@ -111,7 +111,7 @@ func (r *BulkRequest) Selected() JobFilter {
 	default:
 		f.States = []State{Scheduled, Pending, Assigned, Running, Lost, Retrying}
 	}
-	f.Limit = cmp.Or(f.Limit, core.MaxBatch)
+	f.Limit, f.Fold = cmp.Or(f.Limit, core.MaxBatch), false
 	return f
 }
 

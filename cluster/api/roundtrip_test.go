@@ -335,7 +335,9 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	check("Job", err, job, rec.job(), entropy.JobID("j1"))
 	f := filled[entropy.JobFilter]()
 	page, err := s.Jobs(ctx, f)
-	check("Jobs", err, page, entropy.JobPage{Jobs: []*entropy.Job{rec.job(), rec.job()}, Next: "c"}, f)
+	brief := rec.job()
+	brief.Spec.Env = nil // the filter has OmitEnv
+	check("Jobs", err, page, entropy.JobPage{Jobs: []*entropy.Job{brief, brief}, Next: "c"}, f)
 	job, err = s.Cancel(ctx, "j1", op)
 	check("Cancel", err, job, rec.job(), entropy.JobID("j1"), op)
 	job, err = s.Retry(ctx, "j1", op)

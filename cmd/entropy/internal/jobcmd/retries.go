@@ -83,6 +83,10 @@ func followMembers(ctx context.Context, service cli.Client, array *entropy.Job, 
 	filter := array.RetriesFilter()
 	filter.OmitEnv = true
 	retries, err := pages.Collect(pages.Jobs(ctx, service.Jobs, filter))
+	if err == nil && len(retries) == 0 { // the members' own files would pass for the results
+		return nil, entropy.Errorf(entropy.CodeForbidden, "array %s was retried by %s, which you cannot read; an actor can read only its descendants",
+			array.ID, retriesOf(array)).WithHint("pass the results to a child with --input-from, or use --original for the files of the first run")
+	}
 	return array.FollowRetries(members, retries), err
 }
 
