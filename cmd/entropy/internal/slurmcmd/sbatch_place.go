@@ -139,11 +139,27 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 	for _, w := range others {
 		spec.Exclude = append(spec.Exclude, w.Worker)
 	}
+	if b.anyAttempt(spec.Dir.Path) != spec.Dir.Path {
+		b.a.Notef("warning: the job runs in the temporary directory of job %s; its files are lost if that job ends or restarts first. "+
+			"Wait for it, or add --ship", cli.JobRef(b.outer))
+		return
+	}
 	if len(others) == 0 {
 		b.inform("the job runs in %s, which the workers share", cli.Printable(b.dir))
 		return
 	}
 	b.inform("the job runs in %s, which %d of %d workers share; --ship would use the others too", cli.Printable(b.dir), seeing, seeing+len(others))
+}
+
+// anyAttempt returns a path in a workspace of the outer job in a form that is the same for all
+// its attempts. It returns any other path unchanged.
+func (b *batchJob) anyAttempt(dir string) string {
+	for i := 0; b.outer != nil && i < len(b.outer.Attempts); i++ {
+		if _, below, ok := strings.Cut(dir, string(b.outer.Attempts[i].AssignmentID)); ok {
+			return "$WORKSPACE" + below
+		}
+	}
+	return dir
 }
 
 // ship adds the directory to the job as its project. Why is "" if the user has asked for that.
@@ -213,7 +229,7 @@ func (b *batchJob) takeResults(ctx context.Context) error {
 			continue
 		}
 		switch shipped := up.Spec.Project != nil; {
-		case shipped && spec.Project != nil && up.Spec.Batch.Dir.Path == spec.Batch.Dir.Path &&
+		case shipped && spec.Project != nil && b.anyAttempt(up.Spec.Batch.Dir.Path) == b.anyAttempt(spec.Batch.Dir.Path) &&
 			d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
 			d.Into = slurm.ResultDir(i, up.Array != nil)
 		case shipped && d.On == entropy.OnFailure:

@@ -112,7 +112,10 @@ func omitSurroundings(a *cli.App, spec *entropy.JobSpec) {
 		return text
 	}
 	batch := *spec.Batch
-	batch.Dir, batch.Copy, batch.Exclude, batch.Script = entropy.Directory{Path: general(batch.Dir.Path)}, false, nil, general(batch.Script)
+	batch.Dir, batch.Copy, batch.Exclude, batch.Script = entropy.Directory{Path: batch.Dir.Path}, false, nil, general(batch.Script)
+	if spec.Batch.Copy { // a child that runs in the attempt's own directory is of no use to the next attempt
+		batch.Dir.Path = general(batch.Dir.Path)
+	}
 	for _, variables := range []*map[string]string{&spec.Env, &batch.Variables} {
 		kept := make(map[string]string)
 		for name, value := range *variables {
