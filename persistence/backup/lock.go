@@ -46,9 +46,27 @@ func (p process) alive() bool {
 	return p == thisProcess() || ok && !now.Ended && now.Started == p.Started
 }
 
+// lineage identifies the data directory for which a lock is held. It is zero if that is unknown,
+// as in the locks of earlier releases.
+type lineage struct {
+	Cluster    string `json:"cluster,omitempty"`
+	Generation uint64 `json:"generation,omitempty"`
+}
+
+func lineageOf(info Info) lineage {
+	pos, _ := entropy.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
+	return lineage{info.ClusterID, entropy.Generation(pos.Epoch)}
+}
+
+// replaces reports whether a failover or restore has put l in the place of old.
+func (l lineage) replaces(old lineage) bool {
+	return l.Cluster == old.Cluster && l.Generation > old.Generation
+}
+
 // holder is the content of a lock file.
 type holder struct {
 	process
+	lineage
 	Host string    `json:"host"`
 	ID   string    `json:"id"`
 	At   time.Time `json:"at"` // of the last refresh
@@ -67,7 +85,7 @@ func (h *holder) expired(me *holder) bool {
 			return true
 		}
 	}
-	return me.At.Sub(h.At).Abs() > lockTTL
+	return me.replaces(h.lineage) || me.At.Sub(h.At).Abs() > lockTTL
 }
 
 // lock is the exclusive right to change a location. It needs no conditional write: each
@@ -76,6 +94,7 @@ func (h *holder) expired(me *holder) bool {
 // Clocks decide only when a lock is broken, not whether its holder may go on. A contender
 // removes an expired file before it proceeds, and the holder confirms that its file exists
 // before it publishes or removes anything. So a wrong clock can fail a backup, but no more.
+// For the same reason, a control plane may break the lock of one that it has replaced, dead or not.
 type lock struct {
 	in   target
 	now  func() time.Time
@@ -86,9 +105,9 @@ type lock struct {
 
 // withLock runs work while it holds and refreshes the location's lock. The context of work
 // ends if a refresh fails.
-func withLock(ctx context.Context, s *storage, now func() time.Time, work func(context.Context, *lock) error) error {
+func withLock(ctx context.Context, s *storage, of lineage, now func() time.Time, work func(context.Context, *lock) error) error {
 	host, _ := os.Hostname() // without it, hosts may break each other's locks, which is safe
-	l := &lock{in: s.raw, now: now, me: holder{process: thisProcess(), Host: host, ID: rand.Text()}}
+	l := &lock{in: s.raw, now: now, me: holder{process: thisProcess(), lineage: of, Host: host, ID: rand.Text()}}
 	heldHere.Store(l.me.ID, true)
 	defer heldHere.Delete(l.me.ID)
 	defer l.release(ctx)
@@ -216,7 +235,7 @@ func (l *lock) confirm(ctx context.Context) error {
 func (l *lock) exists(ctx context.Context, name string) error {
 	_, err := l.in.get(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) || l.me.ID == "" {
-		return entropy.Errorf(entropy.CodeConflict, "the lock on the backup location was lost: it expired and another process took it, or the disk was unmounted").
+		return entropy.Errorf(entropy.CodeConflict, "the lock on the backup location was lost: it expired, another control plane has taken over, or the disk was unmounted").
 			WithHint("try again; if it recurs, check the clocks of the hosts that use the location")
 	}
 	return err

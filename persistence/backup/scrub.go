@@ -68,7 +68,8 @@ func Scrub(ctx context.Context, conf ScrubConfig) (r ScrubResult, err error) {
 	if conf.Dir == "" {
 		err = w.survey(ctx)
 	} else {
-		err = withLock(ctx, s, conf.Now, w.surveyAndRepair)
+		info, _ := about(ctx, &Config{Dir: conf.Dir, Journal: journalFile, Now: conf.Now}) //nolint:errcheck // the other files can still repair pieces
+		err = withLock(ctx, s, lineageOf(info), conf.Now, w.surveyAndRepair)
 	}
 	return r, err
 }

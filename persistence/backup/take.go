@@ -98,7 +98,7 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
-	conf.Journal = cmp.Or(conf.Journal, "journal.db")
+	conf.Journal = cmp.Or(conf.Journal, journalFile)
 	if conf.Dir, err = filepath.Abs(conf.Dir); err != nil {
 		return r, err
 	}
@@ -119,7 +119,7 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if err != nil {
 		return r, err
 	}
-	err = withLock(ctx, s, conf.Now, func(ctx context.Context, l *lock) (err error) {
+	err = withLock(ctx, s, lineageOf(r.Info), conf.Now, func(ctx context.Context, l *lock) (err error) {
 		if r.LocationID, err = s.claim(ctx, r.ClusterID, &conf); err != nil {
 			return err
 		}

@@ -64,7 +64,7 @@ func TestInterruptedSweep(t *testing.T) {
 			cancel()
 		}
 	}}
-	err = withLock(ctx, s, time.Now, func(ctx context.Context, l *lock) error { return takeAndPrune(ctx, &conf, to, l, &r) })
+	err = withLock(ctx, s, lineage{}, time.Now, func(ctx context.Context, l *lock) error { return takeAndPrune(ctx, &conf, to, l, &r) })
 	if err != nil || !r.Verified || r.Removed != 1 || len(r.Warnings) != 1 {
 		t.Errorf("%+v, %q, %v", r, r.Warnings, err)
 	}
@@ -82,7 +82,7 @@ func TestLockTie(t *testing.T) {
 				_ = place.remove(t.Context(), name)
 			}
 		}}}
-		if err := withLock(t.Context(), s, time.Now, func(ctx context.Context, l *lock) error { return l.confirm(ctx) }); !errors.Is(err, want) {
+		if err := withLock(t.Context(), s, lineage{}, time.Now, func(ctx context.Context, l *lock) error { return l.confirm(ctx) }); !errors.Is(err, want) {
 			t.Errorf("against %s: %v, want %v", id, err, want)
 		}
 	}

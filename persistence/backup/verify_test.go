@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // storeArtifact writes a file that is named by its hash, and returns its path and hash.
@@ -95,12 +96,12 @@ func TestLockRefresh(t *testing.T) {
 	now := time.Now()
 	clock := func() time.Time { return now }
 	contend := func() error {
-		return withLock(t.Context(), s, clock, func(context.Context, *lock) error { return nil })
+		return withLock(t.Context(), s, lineage{}, clock, func(context.Context, *lock) error { return nil })
 	}
 	host, _ := os.Hostname()
 	dead, _ := json.Marshal(holder{process: process{os.Getpid(), thisProcess().Started + 1}, Host: host, At: now})
 	write(t, s.place, "lock/dead", string(dead))
-	err = withLock(t.Context(), s, clock, func(ctx context.Context, l *lock) error {
+	err = withLock(t.Context(), s, lineage{}, clock, func(ctx context.Context, l *lock) error {
 		now = now.Add(2 * lockTTL)
 		if err := l.refresh(ctx); err != nil || !errors.Is(contend(), ErrLocked) {
 			t.Errorf("a refreshed lock does not hold: %v", err)
@@ -110,6 +111,32 @@ func TestLockRefresh(t *testing.T) {
 			t.Errorf("an expired lock was not broken for good: %v", err)
 		}
 		return l.confirm(ctx)
+	})
+	wantError(t, err, "was lost")
+}
+
+// proves P-4: the lock of a replaced control plane does not block its successor. If that plane
+// still runs, it can remove nothing more.
+func TestASuccessorBreaksTheLock(t *testing.T) {
+	t.Parallel()
+	dir, place := dataDir(t), t.TempDir()
+	old := lineageOf(take(t, dir, place, 0).Info)
+	s, err := Location{Place: place}.connect()
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = withLock(t.Context(), s, old, time.Now, func(ctx context.Context, l *lock) error {
+		for _, rival := range []lineage{{}, old, {"another", old.Generation + 1}} {
+			if err := withLock(ctx, s, rival, time.Now, func(context.Context, *lock) error { return nil }); !errors.Is(err, ErrLocked) {
+				t.Errorf("%v broke the lock: %v", rival, err)
+			}
+		}
+		if _, err := journal.Promote(ctx, filepath.Join(dir, journalFile)); err != nil {
+			return err
+		}
+		take(t, dir, place, 0)
+		_, err := prune(ctx, s.backups(), l, 1)
+		return err
 	})
 	wantError(t, err, "was lost")
 }
