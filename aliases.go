@@ -3740,6 +3740,21 @@ type DeletedFiles = service.DeletedFiles
 // See [service.NewDocument].
 func NewDocument(entity string) Document { return service.NewDocument(entity) }
 
+// KindFailover is the entity kind of a failover.
+//
+// See [service.KindFailover].
+const KindFailover = service.KindFailover
+
+// FailoverCompleted is the type of the event that a control plane records after it has taken over from another.
+//
+// See [service.FailoverCompleted].
+const FailoverCompleted = service.FailoverCompleted
+
+// FailoverAttrs describes a failover.
+//
+// See [service.FailoverAttrs].
+type FailoverAttrs = service.FailoverAttrs
+
 // Policy is how the fabric chooses among its jobs: one document, journaled whole whenever it changes.
 //
 // See [service.Policy].

@@ -219,6 +219,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		func(ctx context.Context) error { return c.openOrders(ctx, opened) },
 		c.startActors, // issues orders, and starts the clock of the leases
 		c.finishTakeover,
+		c.recordFailovers,
 		c.connectAnalysis,
 	} {
 		if err = step(ctx); err != nil {

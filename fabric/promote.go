@@ -85,6 +85,9 @@ func HasTakenOver(dir string) bool {
 
 // promoteLocked promotes a directory whose lock the caller holds.
 func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err error) {
+	if err := notePromotion(dir); err != nil { // first: a standby that crashes after Settle starts as a control plane
+		return pos, err
+	}
 	was, err := backup.Settle(dir)
 	if err != nil {
 		return pos, err
@@ -101,6 +104,21 @@ func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err e
 		err = os.WriteFile(filepath.Join(dir, tookOverFile), nil, 0o644)
 	}
 	return pos, errors.Join(err, note.Remove(dir, SupersededFile))
+}
+
+// causePromoted is the cause of a failover by hand.
+const causePromoted = "an operator ran entropy promote"
+
+// notePromotion notes the failover of a directory that is in no pair; takeOver notes those of a pair.
+func notePromotion(dir string) error {
+	if paired, err := IsPaired(dir); err != nil || paired {
+		return err
+	}
+	var from string
+	if old, _ := note.Read[followed](dir, followedFile); old != nil { // a damaged one names none
+		_, from, _ = strings.Cut(old.Server, "://")
+	}
+	return noteFailover(dir, from, causePromoted)
 }
 
 // promoteRunning asks the standby that holds a directory to take over, and waits until it has.

@@ -55,14 +55,19 @@ func noteTakeover(ctx context.Context, dir, path string) (t takeover, err error)
 	if err != nil {
 		return takeover{}, fmt.Errorf("list the --no-retry jobs: %w", err)
 	}
+	return t, noteForStart(dir, takeoverFile, t)
+}
+
+// noteForStart writes a note that the account of the control plane can read.
+func noteForStart(dir, name string, content any) error {
 	owner, err := os.Stat(filepath.Join(dir, JournalFile))
 	if err == nil {
-		err = note.Write(dir, takeoverFile, t)
+		err = note.Write(dir, name, content)
 	}
 	if err != nil {
-		return takeover{}, err
+		return err
 	}
-	return t, system.GiveTo(filepath.Join(dir, takeoverFile), owner) // root may do this for a service
+	return system.GiveTo(filepath.Join(dir, name), owner) // root may do this for a service
 }
 
 func (t *takeover) noteRunning(j *entropy.Job) error {

@@ -14,6 +14,8 @@ func NewDocument(entity string) core.Document {
 	switch kind, _ := core.SplitEntity(entity); kind {
 	case KindPolicy:
 		return new(Policy)
+	case KindFailover:
+		return new(failover)
 	case jobs.KindArray:
 		return new(jobs.Array)
 	case schedules.KindSchedule:

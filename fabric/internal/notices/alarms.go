@@ -1,6 +1,7 @@
 package notices
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,10 +51,10 @@ func (n *Notifier) placeCursor(ctx context.Context) error {
 	return n.conf.Ledger.SetCursor(ctx, cursor, row)
 }
 
-// followAlarms sends the analyzer's alarms, and the remedies and returns of workers.
+// followAlarms sends the analyzer's alarms, failovers, and the remedies and returns of workers.
 func (n *Notifier) followAlarms(ctx context.Context) {
 	f := ledger.Follower{Source: n.conf.Ledger, Name: cursor, Logger: n.conf.Logger,
-		Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerUnrestricted, entropy.WorkerRestricted},
+		Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerUnrestricted, entropy.WorkerRestricted, entropy.FailoverCompleted},
 		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
 			for i := range rows {
 				var e entropy.Event
@@ -89,6 +90,8 @@ func (a *alarm) budget() string {
 	switch {
 	case a.kind == "anomaly":
 		return "anomalies"
+	case a.kind == "failover":
+		return "failovers"
 	case a.fields["job_id"] != nil:
 		return "stuck jobs"
 	}
@@ -98,6 +101,8 @@ func (a *alarm) budget() string {
 // describe returns the message about an event, or nil if it is not worth one.
 func describe(e *entropy.Event) *alarm {
 	switch {
+	case e.Type == entropy.FailoverCompleted:
+		return describeFailover(e)
 	case e.Type == entropy.WorkerRestricted || e.Type == entropy.WorkerUnrestricted:
 		return describeRemedy(e)
 	case e.Type == entropy.EntropyRecovered && (!entropy.IsPeerChannel(e.Tags["channel"]) || e.Tags["outcome"] == ""):
@@ -151,6 +156,15 @@ func describeRemedy(e *entropy.Event) *alarm {
 		a.kind, a.text = "resolved", fmt.Sprintf("Worker %s is no longer %s for tenant %s: %s", name, r.Kind, r.Tenant, r.Reason)
 	}
 	return a
+}
+
+func describeFailover(e *entropy.Event) *alarm {
+	var f entropy.FailoverAttrs
+	if json.Unmarshal(e.Attrs, &f) != nil {
+		return nil
+	}
+	return &alarm{kind: "failover", cause: e.EntityID, fields: map[string]any{"from": f.From, "to": f.To, "cause": f.Cause},
+		text: fmt.Sprintf("Failover: the control plane on %s has taken over from %s: %s", f.To, cmp.Or(f.From, "the old one"), f.Cause)}
 }
 
 // sendStatus sends each alarm of a status once a day, except those that followAlarms sends.

@@ -42,6 +42,7 @@ var exports = map[string]exportRule{
 	entropy.KindSecret:     {keep: []string{"tenant", "name", "principal"}},
 	entropy.KindKeyring:    {keep: []string{"keyring", "principal", "behind"}},
 	entropy.KindAuthority:  {},
+	entropy.KindFailover:   {},
 }
 
 // Known reports whether events of a kind of entity have a rule.

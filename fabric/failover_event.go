@@ -1,0 +1,74 @@
+package fabric
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+)
+
+// failoversFile lists the failovers that the next start must record. It is replicated, so it
+// has several if a plane failed between its takeover and that start.
+const failoversFile = "failovers.json"
+
+type notedFailover struct {
+	entropy.FailoverAttrs
+	ID string `json:"id"`
+}
+
+// noteFailover makes the next start record that dir, whose lock the caller holds, has taken over
+// from the control plane at an address. If a crash repeats the call, the first cause is kept.
+func noteFailover(dir, from, cause string) error {
+	var all []notedFailover
+	if earlier, err := note.Read[[]notedFailover](dir, failoversFile); err == nil && earlier != nil { // a damaged note must not stop a failover
+		all = *earlier
+	}
+	if len(all) == 0 || all[len(all)-1].From != from {
+		host, _ := os.Hostname() // for people only
+		all = append(all, notedFailover{entropy.FailoverAttrs{From: from, To: host, Cause: cause}, entropy.NewID()})
+	}
+	return noteForStart(dir, failoversFile, all)
+}
+
+// recordFailovers appends an event for each noted failover. After an error the control plane
+// serves anyway, and the next start tries again.
+func (c *Control) recordFailovers(ctx context.Context) error {
+	all, err := note.Read[[]notedFailover](c.cfg.DataDir, failoversFile)
+	if all == nil {
+		return nil
+	}
+	for i := 0; err == nil && i < len(*all); i++ {
+		err = c.recordFailover(ctx, (*all)[i])
+	}
+	if err == nil {
+		err = note.Remove(c.cfg.DataDir, failoversFile)
+	}
+	if err != nil {
+		c.cfg.Logger.Error("cannot record the failover as an event", "file", c.dir.Join(failoversFile), "error", err)
+	}
+	return nil
+}
+
+// recordFailover appends the event of a failover, unless the journal has it.
+func (c *Control) recordFailover(ctx context.Context, f notedFailover) error {
+	entity := entropy.Entity(entropy.KindFailover, f.ID)
+	if _, err := c.journal.Document(ctx, entity); entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return err
+	}
+	attrs, err := json.Marshal(f.FailoverAttrs)
+	if err != nil {
+		return fmt.Errorf("encode the failover: %w", err)
+	}
+	e := entropy.Event{ID: f.ID, TS: time.Now().UTC().Truncate(time.Millisecond), Type: entropy.FailoverCompleted, EntityID: entity,
+		Source: entropy.Source{System: "entropy"}, Attrs: attrs, Schema: 1}
+	state := entropy.NewDocument(entity)
+	if err := state.Apply(e); err != nil {
+		return err
+	}
+	_, err = c.journal.Append(ctx, entropy.Change{Entity: entity, Events: []entropy.Event{e}, State: state})
+	return err
+}
