@@ -23,8 +23,18 @@ type ClientConfig struct {
 	// Server is the control plane's URL, as in "https://lab1:7600". Without a
 	// scheme it is http on loopback and https elsewhere. Required. The URLs of its
 	// standbys may follow, with commas between: the client uses the one that answers
-	// with the highest epoch, and looks again when that one fails.
+	// with the highest epoch, and looks again when that one fails. For a synchronous pair
+	// one URL is enough: the client learns the other from the first answer.
 	Server string
+	// ServerOnly restricts the client to the URLs in Server.
+	ServerOnly bool
+	// Standbys, when set, returns further URLs, such as those that OnStandbys has saved. It is
+	// called whenever the client looks for its control plane. URLs that cannot be verified
+	// as well as Server are ignored.
+	Standbys func() []string
+	// OnStandbys, when set, is called with the URLs that the client has learned: after the
+	// first answer, and whenever they may have changed. Neither function may call the client.
+	OnStandbys func(servers []string)
 	// Token is the credential sent with every call: an admin token, or the join
 	// token of a worker that registers. It may be empty when WorkerKey is set. One
 	// that is a [Ticket] also says who may receive it: its CAPin and ClusterID count
@@ -115,8 +125,10 @@ type Client struct {
 	http *http.Client
 	sign *signer // nil: there is no key to sign with
 
-	servers []*url.URL  // of ClientConfig.Server
-	located atomic.Bool // the client has chosen among them, and no call has failed since
+	servers   []*url.URL // of ClientConfig.Server
+	announced announcement
+	located   atomic.Bool // the client has chosen a server, and no call has failed since
+	reach     reachCheck
 
 	seeing sync.Mutex
 	seen   Position // the newest, of the highest epoch

@@ -7,6 +7,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -113,8 +114,22 @@ func (c *Client) Login(ctx context.Context) (LoginCode, error) {
 
 // Proxy passes the requests of a browser on this machine on to the control plane that
 // the client trusts, and adds no credential of the client's: for a browser that does
-// not know the control plane's authority.
+// not know the control plane's authority. It follows a failover.
 func (c *Client) Proxy() http.Handler {
+	proxy := c.reverseProxy()
+	var checked atomic.Int64 // the second in which the client last looked for its server
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// A browser's requests have no timeout, so none would fail at a server that hangs.
+		if now := time.Now().Unix(); checked.Swap(now) != now {
+			c.located.Store(false)
+		}
+		ctx, stop := c.untilMoved(r.Context())
+		defer stop()
+		proxy.ServeHTTP(w, r.WithContext(ctx))
+	})
+}
+
+func (c *Client) reverseProxy() *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: c.http.Transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -122,6 +137,7 @@ func (c *Client) Proxy() http.Handler {
 			r.Out.Header.Del("Origin") // the browser compared it with this proxy's address, and says so in Sec-Fetch-Site
 		},
 		ModifyResponse: func(r *http.Response) error {
+			c.learn(r.Request, r)
 			for i, cookie := range r.Header["Set-Cookie"] { // between the browser and the proxy there is no TLS
 				r.Header["Set-Cookie"][i] = strings.ReplaceAll(cookie, "; Secure", "")
 			}

@@ -57,11 +57,9 @@ func (c *Client) callOnce(ctx context.Context, q call) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSlow)
 	defer cancel()
 	if q.wait > 0 {
-		c.locate(ctx) // first, or finding the server would end this very request
-		var leave context.CancelCauseFunc
-		ctx, leave = context.WithCancelCause(ctx)
-		defer leave(nil)
-		defer context.AfterFunc(c.at.Load().stay, func() { leave(errMoved) })()
+		var stop func()
+		ctx, stop = c.untilMoved(ctx)
+		defer stop()
 	}
 	req, err := c.newRequest(ctx, q, body)
 	if err != nil {
@@ -143,6 +141,7 @@ func (c *Client) send(req *http.Request) (resp *http.Response, sent bool, err er
 		}
 	}
 	if err = c.meetEpoch(resp); err == nil {
+		c.learn(req, resp)
 		err = c.checkAnswer(req, resp)
 	}
 	if err != nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -34,8 +36,8 @@ func (c *ClientConfig) baseURLs() (servers []*url.URL, err error) {
 // has taken over, it sends the request there.
 func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err error) {
 	from := c.base()
-	if resp, sent, err = c.send(req); err == nil || len(c.servers) == 1 {
-		return resp, sent, err
+	if resp, sent, err = c.send(req); err == nil {
+		return resp, sent, nil
 	}
 	if sent && !retry.Unanswered(c.transportError(req, err, false)) {
 		return nil, sent, err // the control plane's own answer
@@ -58,54 +60,56 @@ func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err erro
 // locate moves a client with several servers to the one with the highest epoch, unless it
 // has one that works. It stays where it is when none answers.
 func (c *Client) locate(ctx context.Context) {
-	if len(c.servers) == 1 || c.located.Load() {
+	if c.located.Load() {
 		return
 	}
 	at := c.at.Load()
+	servers := c.candidates(at.base)
+	if len(servers) == 1 {
+		c.located.Store(true)
+		return
+	}
 	c.seeing.Lock()
 	least := max(c.seen.Epoch, 1)
 	c.seeing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	search, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	grace := time.AfterFunc(locateTimeout, cancel)
 	defer grace.Stop()
-	type answer struct {
-		server *url.URL
-		epoch  uint64
+	epochs := make([]uint64, len(servers))
+	var all sync.WaitGroup
+	for i, server := range servers {
+		all.Go(func() {
+			if _, epoch, err := c.probe(search, server); err == nil && epoch >= least {
+				epochs[i] = epoch
+				grace.Reset(locateGrace)
+			}
+		})
 	}
-	answers := make(chan answer, len(c.servers))
-	for _, s := range c.servers {
-		go func() { answers <- answer{s, c.epochAt(ctx, s)} }()
-	}
-	best := at.base
-	for range c.servers {
-		if a := <-answers; a.epoch >= least {
-			best, least = a.server, a.epoch+1
-			grace.Reset(locateGrace)
-		}
-	}
+	all.Wait()
+	best := servers[slices.Index(epochs, slices.Max(epochs))]
 	if best != at.base && c.at.CompareAndSwap(at, newPlace(best)) {
 		at.leave(errMoved)
 	}
-	c.located.Store(true)
+	c.located.Store(ctx.Err() == nil) // a caller that ran out of time at a hung server has asked nobody
 }
 
-// epochAt asks a server for its epoch, without a credential; 0: it gave none.
-func (c *Client) epochAt(ctx context.Context, server *url.URL) uint64 {
+// probe asks a server for its health, without a credential. The epoch is 0 if it gave none.
+func (c *Client) probe(ctx context.Context, server *url.URL) (status int, epoch uint64, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.JoinPath("healthz").String(), nil)
 	if err != nil {
-		return 0
+		return 0, 0, err
 	}
+	req.Header.Set("User-Agent", "entropy") // the control plane recognizes earlier releases by Go's default
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return 0
+		return 0, 0, err
 	}
 	defer resp.Body.Close()
-	epoch, err := strconv.ParseUint(resp.Header.Get(HeaderEpoch), 10, 64)
-	if err != nil {
-		return 0
+	if n, err := strconv.ParseUint(resp.Header.Get(HeaderEpoch), 10, 64); err == nil {
+		epoch = n
 	}
-	return epoch
+	return resp.StatusCode, epoch, nil
 }
 
 // Fence tells a control plane that a copy of it has taken over. It is no secret: its proof

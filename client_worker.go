@@ -59,9 +59,8 @@ func (c *Client) Refuse(ctx context.Context, r RefuseRequest) ([]ItemResult, err
 
 // Heartbeat implements [WorkerService].
 func (c *Client) Heartbeat(ctx context.Context, h Heartbeat) (HeartbeatReply, error) {
-	var reply HeartbeatReply
-	err := c.worker(ctx, "heartbeat", h, &reply, 0)
-	return reply, err
+	header := http.Header{HeaderReach: {c.reachReport(ctx)}}
+	return fetch[HeartbeatReply](ctx, c, call{method: "POST", path: "/v1/worker/heartbeat", header: header, body: h, mutates: true, repeatable: true})
 }
 
 // Directives implements [WorkerService].

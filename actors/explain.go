@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -51,6 +52,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	}
 	s.explainEvacuation(j, &x)
 	s.explainLoan(j, &x)
+	s.explainLease(j, &x)
 	s.explainFailedChild(ctx, j, &x)
 	for i := range x.Causes {
 		if x.Causes[i].Code == entropy.HurdleRetrySlot {
@@ -76,6 +78,29 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 		x.Summary = x.Causes[0].Text
 	}
 	return x, nil
+}
+
+// explainLease adds why a running job stays on a silent worker, or that its lease is too short for a failover.
+func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
+	if j.State != entropy.Running || j.Lease == nil || len(x.Causes) > 0 {
+		return
+	}
+	workers := []entropy.WorkerID{j.Lease.WorkerID}
+	for _, m := range j.Members() {
+		if m.End == "" {
+			workers = append(workers, m.WorkerID)
+		}
+	}
+	for _, id := range workers {
+		if w, _ := s.registry.Info(id); w.State == entropy.WorkerLost {
+			left := max(0, j.Lease.TTL.D()-s.registry.Silence(id, s.listening.Now())).Round(time.Second)
+			x.Summary = fmt.Sprintf("its worker %s is not responding; the job may still run there until its lease of %s ends in %s", id, j.Lease.TTL, left)
+			return
+		}
+	}
+	if j.Spec.Disconnect.Worker == entropy.DisconnectStop && j.Lease.TTL.D() < s.minLeaseTTL(&j.Spec) {
+		x.Summary += fmt.Sprintf("; it keeps the lease of %s that it started with, so a failover may stop it", j.Lease.TTL)
+	}
 }
 
 // explainUnmade explains a member of an array's rest. Only a command to the whole array helps it.

@@ -67,7 +67,7 @@ func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *en
 	if entropy.ErrorCode(err) != entropy.CodeDiskFull {
 		return err
 	}
-	reply.Deduct = entropy.Duration(min(s.unsavedSilence(w), s.cfg.LeaseTTL))
+	reply.Deduct = entropy.Duration(s.unsavedSilence(w))
 	return nil
 }
 
@@ -99,4 +99,19 @@ func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error 
 	}
 	s.saved.onDisk.Store(&l)
 	return nil
+}
+
+// failoverLeaseTTL covers 30 s without service, the heartbeat before and two after, and a job's grace period.
+const failoverLeaseTTL = time.Minute
+
+// minLeaseTTL returns the lease that a job needs to survive a failover, or 0.
+//
+// A LeaseTTL below the default is kept. Workers of earlier releases renew every lease by that value but
+// derive the grace period from the job's own lease, so they would stop healthy jobs.
+func (s *System) minLeaseTTL(spec *entropy.JobSpec) time.Duration {
+	once := spec.Disconnect.Worker == entropy.DisconnectStop || spec.Retry.NoRetry
+	if once && s.cfg.LeaseTTL >= DefaultLeaseTTL && s.cfg.Paired != nil && s.cfg.Paired() {
+		return failoverLeaseTTL
+	}
+	return 0
 }

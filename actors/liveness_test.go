@@ -2,6 +2,7 @@ package actors_test
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -180,5 +181,45 @@ func TestTunnelWakesARestingWorker(t *testing.T) {
 				t.Errorf("heartbeat %d: %+v, %v", w.beats, r, err)
 			}
 		}
+	})
+}
+
+// proves L-2, L-3: on a pair a keyed job gets a long lease, and keeps it and its key when the pair ends.
+func TestLeaseOutlastsAFailover(t *testing.T) {
+	var paired atomic.Bool
+	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Paired = paired.Load } }, func(l *lab) {
+		w := l.worker("w1")
+		run := func(spec entropy.JobSpec, want time.Duration) entropy.JobID {
+			id := l.submit(spec)
+			if w.run(); l.job(id).Lease.TTL.D() != want {
+				t.Errorf("%+v has a lease of %s, want %s", spec, l.job(id).Lease.TTL, want)
+			}
+			return id
+		}
+		explains := func(id entropy.JobID, want string) {
+			if x, err := l.sys.Explain(context.Background(), id); err != nil || !strings.Contains(x.Summary, want) {
+				t.Errorf("explain says %q, want %q: %v", x.Summary, want, err)
+			}
+		}
+		stop := entropy.JobSpec{Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}, Retry: entropy.RetryPolicy{Backoff: entropy.Duration(time.Minute)}}
+		early := run(stop, actors.DefaultLeaseTTL)
+		paired.Store(true)
+		explains(early, "a failover may stop it")
+		run(entropy.JobSpec{}, actors.DefaultLeaseTTL)
+		stop.ConcurrencyKey = "k"
+		keyed := run(stop, time.Minute)
+
+		paired.Store(false)
+		l.crash()
+		if held := w.register().Held; held[0].TTL.D() != actors.DefaultLeaseTTL || held[2].TTL.D() != time.Minute {
+			t.Errorf("a restarted agent is told %+v", held)
+		}
+		w.beat()
+		l.crash()
+		l.pass(59 * time.Second)
+		l.want(keyed, entropy.Running)
+		explains(keyed, "w1 is not responding")
+		l.pass(8 * time.Second)
+		l.want(keyed, entropy.Retrying)
 	})
 }

@@ -185,6 +185,9 @@ type Config struct {
 	// Deaf reports that workers get no answers for now, so that their silence does not count.
 	// It must be quick. Nil means never.
 	Deaf func() bool
+	// Paired reports whether a standby may take over. Jobs that must not run twice then get
+	// leases that outlast a failover. It must be quick. Nil means never.
+	Paired func() bool
 }
 
 // timekeeper is an [es.Conductor] that runs the actors' timers.

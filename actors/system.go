@@ -195,7 +195,7 @@ func (s *System) load(ctx context.Context) error {
 func (s *System) spawn() (err error) {
 	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry,
 		Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
-		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
+		TTL: s.cfg.LeaseTTL, MinTTL: s.minLeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs.Shards, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
 	if err != nil {

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/entropy-fabric/entropy"
@@ -74,9 +75,30 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply.SaveSchedules, reply.Ahead, reply.Attachments = true, true, true
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
-		err = s.saveHeard(ctx, id)
+		err = cmp.Or(s.addLeaseTTLs(ctx, r.Inventory, reply.Held), s.saveHeard(ctx, id))
 	}
 	return reply, err
+}
+
+// addLeaseTTLs tells a worker that registers how long the leases of its running assignments last.
+func (s *System) addLeaseTTLs(ctx context.Context, inventory []entropy.Held, verdicts []entropy.HeldVerdict) error {
+	held := make(map[entropy.AssignmentID]entropy.Held, len(inventory))
+	for _, h := range inventory {
+		held[h.AssignmentID] = h
+	}
+	for i, v := range verdicts {
+		if v.Verdict != entropy.VerdictKeep && v.Verdict != entropy.VerdictReattached {
+			continue
+		}
+		j, err := (&jobPort{s}).Live(ctx, held[v.AssignmentID])
+		if err != nil {
+			return err
+		}
+		if j != nil {
+			verdicts[i].TTL = j.Lease.TTL
+		}
+	}
+	return nil
 }
 
 // answer awaits a session's answer of type T.

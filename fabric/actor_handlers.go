@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
@@ -17,7 +18,7 @@ type actorClientKey struct{}
 
 // withActorClients returns the worker's handlers, which find a client in their context if they
 // run an actor. It reaches the control plane as the worker does, with the attempt's token.
-func (c *WorkerConfig) withActorClients() map[string]worker.Handler {
+func (c *WorkerConfig) withActorClients(servers func() string) map[string]worker.Handler {
 	all := make(map[string]worker.Handler, len(c.Handlers))
 	for name, handle := range c.Handlers {
 		if handle == nil {
@@ -31,6 +32,7 @@ func (c *WorkerConfig) withActorClients() map[string]worker.Handler {
 			dir := filepath.Join(c.DataDir, actorKeys, string(run.AssignmentID))
 			defer os.RemoveAll(dir)
 			conf := entropy.ClientConfig{Server: run.Env[entropy.EnvServer], Token: run.Env[entropy.EnvToken], RootCAs: c.RootCAs, Proxy: c.Proxy}
+			conf.Standbys = func() []string { return strings.Split(servers(), ",") }
 			client, err := entropy.NewClient(connect.CertifiedIn(dir, conf))
 			if err != nil {
 				return nil, err

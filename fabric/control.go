@@ -327,6 +327,7 @@ func (c *Control) startActors(ctx context.Context) (err error) {
 	}
 	if c.cfg.pair != nil {
 		conf.Deaf = c.cfg.pair.plane.Overdue
+		conf.Paired = func() bool { return len(c.cfg.pair.plane.Addresses()) > 0 }
 	}
 	if c.system, err = actors.Start(ctx, conf); err != nil {
 		return err

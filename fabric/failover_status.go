@@ -1,13 +1,19 @@
 package fabric
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // followerFile records the asynchronous standby, so that it is missed after a restart too.
@@ -81,9 +87,13 @@ func (f *follower) status() *entropy.FailoverStatus {
 }
 
 // addFailover adds the state of the failover, and its alarm, to a status.
-func (c *Control) addFailover(st *entropy.Status) {
+func (c *Control) addFailover(ctx context.Context, st *entropy.Status) {
 	if c.cfg.pair != nil {
 		st.Failover = c.cfg.pair.plane.Status()
+	}
+	if f := st.Failover; f != nil && f.Ready {
+		f.Problem = c.strandedWorkers(ctx)
+		f.Ready = f.Problem == ""
 	}
 	if st.Failover == nil && c.cfg.AllowStandby {
 		st.Failover = c.follower.status()
@@ -91,4 +101,24 @@ func (c *Control) addFailover(st *entropy.Status) {
 	if st.Failover != nil && !st.Failover.Ready {
 		alarms.Add(st, alarms.New(alarms.Failover, "", "a failover would not work now: %s", st.Failover.Problem))
 	}
+}
+
+// strandedWorkers names the live workers that might not follow a failover of the pair, or returns "".
+func (c *Control) strandedWorkers(ctx context.Context) string {
+	workers, err := c.system.Workers(ctx)
+	if err != nil {
+		return "cannot list the workers: " + err.Error()
+	}
+	names := make(map[string][]string) // by obstacle
+	for i := range workers {
+		w := &workers[i]
+		if why := c.server.FailoverObstacle(w); why != "" && w.State == entropy.WorkerAlive {
+			names[why] = append(names[why], string(w.ID))
+		}
+	}
+	var problems []string
+	for _, why := range slices.Sorted(maps.Keys(names)) {
+		problems = append(problems, fmt.Sprintf("%s might not follow (%s): %s", human.Count(len(names[why]), "worker"), human.Some(names[why], 5), why))
+	}
+	return strings.Join(problems, "; ")
 }

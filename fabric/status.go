@@ -40,7 +40,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	unwritable := c.addStorageStatus(&st)
 	c.backups.addStatus(&st)
-	c.addFailover(&st)
+	c.addFailover(ctx, &st)
 	if b := c.Bus(); b != nil {
 		st.Bus = busStatus(ctx, b)
 		if st.Bus.Problem != "" && !(unwritable && st.Bus.Embedded) {
@@ -56,7 +56,7 @@ type metricsStatus struct{ control *Control }
 func (m metricsStatus) Status(ctx context.Context) (entropy.Status, error) {
 	st, err := m.control.baseStatus(ctx)
 	m.control.backups.addStatus(&st)
-	m.control.addFailover(&st)
+	m.control.addFailover(ctx, &st)
 	return st, err
 }
 

@@ -103,7 +103,7 @@ type Worker struct {
 	find    func(context.Context) // searches for a control plane that has moved; nil: it cannot
 	follow  func(context.Context) // fetches the cluster's keys when they change; nil: it has none
 	witness func(context.Context) // answers a pair of control planes, if told to; nil: it cannot
-	server  func() string         // returns the control plane's URL
+	server  func() string         // returns the control plane's URLs, separated by commas
 }
 
 // OpenWorker prepares a worker; Run runs it.
@@ -135,7 +135,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	}
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState),
 		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
-		Service: service, Handlers: cfg.withActorClients(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
+		Service: service, Handlers: cfg.withActorClients(w.server), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs,
 		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
@@ -203,20 +203,11 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	if err != nil {
 		return nil, err
 	}
-	w.gossip.host, w.follow, w.server = m.Host, m.Follow, func() string { return serversFor(m.Server(), cfg.Server) }
+	w.gossip.host, w.follow, w.server = m.Host, m.Follow, func() string { return strings.Join(m.Servers(), ",") }
 	if !cfg.NoDiscovery && !onLoopback(m.Host()) {
 		w.find = func(ctx context.Context) { finder.run(ctx, m.Client) }
 	}
 	return m, nil
-}
-
-// serversFor returns the control plane's URLs for a job: all of them if there are standbys, or else
-// the one in use.
-func serversFor(current, configured string) string {
-	if strings.Contains(configured, ",") {
-		return configured
-	}
-	return current
 }
 
 // Run works until ctx ends. Jobs that run then go on in the supervisor.

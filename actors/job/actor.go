@@ -39,7 +39,7 @@ type Retries interface {
 	RetrySlot(j *entropy.Job) bool
 }
 
-// Config is what all job actors share. Every field is required but Outage, and Events,
+// Config is what all job actors share. Every field is required but Outage, MinTTL, and Events,
 // which only mailboxes need.
 type Config struct {
 	Journal   Journal
@@ -58,6 +58,9 @@ type Config struct {
 
 	// Outage returns the workers that went down recently.
 	Outage func() *entropy.Outage
+
+	// MinTTL returns the shortest lease that a job may be granted now.
+	MinTTL func(*entropy.JobSpec) time.Duration
 }
 
 // postponed is how long an expiry waits that could not be written to the journal.
@@ -166,6 +169,12 @@ func (a *Actor) onCommand(c *es.Context, m *Command) {
 func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 	fleet := a.cfg.Fleet
 	switch m := cmd.(type) {
+	case entropy.Assign:
+		m.TTL = a.leaseTTL(m.TTL)
+		return m
+	case entropy.Reattach:
+		m.TTL = a.leaseTTL(m.TTL)
+		return m
 	case entropy.EndLease:
 		m.Eligible, m.NobodyLeft, m.Needed = fleet.Eligible(&a.job.Spec), a.nobodyLeft(), a.needed()
 		m.ReassignAfter = a.cfg.Policy().ReassignAfterIn(a.job.QueueName())

@@ -21,6 +21,15 @@ func (a *Actor) arm(c *es.Context) {
 	a.timer = c.After(max(left, time.Millisecond), tick{a.assignment})
 }
 
+// leaseTTL returns the TTL of a new lease. It is recorded with the lease and never changes, so the
+// worker and any later control plane count with the same value.
+func (a *Actor) leaseTTL(usual time.Duration) time.Duration {
+	if a.cfg.MinTTL == nil {
+		return usual
+	}
+	return max(usual, a.cfg.MinTTL(&a.job.Spec))
+}
+
 func (a *Actor) leaseLeft() time.Duration {
 	return a.renewedAt + a.job.Lease.TTL.D() - a.cfg.Listening()
 }
@@ -79,6 +88,9 @@ func (a *Actor) onPreview(c *es.Context, m *Preview) (any, error) {
 	a.forgetAbsence()
 	if err := a.reload(c); err != nil {
 		return nil, err
+	}
+	if a.job.Spec.Disconnect.Worker == entropy.DisconnectStop && a.leaseTTL(m.Assign.TTL) != m.Assign.TTL {
+		return nil, nil // the worker must not rely on a longer lease before it is recorded
 	}
 	if assignment, ok := a.job.Preview(m.Assign, a.cfg.Now()); ok {
 		return &assignment, nil

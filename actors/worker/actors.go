@@ -3,25 +3,57 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
+	"io/fs"
+	"log/slog"
 	"net/netip"
+	"path/filepath"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 )
 
 // inTree reports whether an assignment is of an actor, or of a descendant of one.
 func inTree(a *entropy.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
 
-// markTrees notes which of an earlier agent's assignments belong to job trees.
-func (s *slots) markTrees(verdicts []entropy.HeldVerdict) {
+// actorsWithout returns the actors on an executor that were not given these URLs.
+func (s *slots) actorsWithout(servers string, ex executor) (ids []entropy.AssignmentID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, v := range verdicts {
-		if h := s.held[v.AssignmentID]; h != nil && v.InTree && !h.inTree {
-			h.inTree = true
-			s.inTrees++
+	for id, h := range s.held {
+		if h.actor && h.ex == ex && h.servers != servers {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// noteServers records the URLs that an actor was given.
+func (s *slots) noteServers(id entropy.AssignmentID, servers string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.held[id]; h != nil {
+		h.servers = servers
+	}
+}
+
+// updateActors gives running actors the control plane's URLs if they have changed, in a file that
+// their clients read when a call fails. It runs after each heartbeat.
+func (n *Node) updateActors() {
+	if n.exec == nil || n.conf.Server == nil || !n.updatingActors.TryLock() {
+		return
+	}
+	defer n.updatingActors.Unlock()
+	servers := n.conf.Server()
+	for _, id := range n.slots.actorsWithout(servers, n.exec) {
+		err := serverlist.File(filepath.Join(n.exec.root.Temp(id), serverlist.Name)).Write(strings.Split(servers, ","))
+		if err == nil {
+			n.slots.noteServers(id, servers)
+		} else if !errors.Is(err, fs.ErrNotExist) { // it has not started yet, or has ended
+			n.log.Warn("cannot give an actor the control plane's addresses", slog.String("assignment_id", string(id)), slog.Any("error", err))
 		}
 	}
 }
@@ -35,6 +67,7 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 		return entropy.Errorf(entropy.CodeInvalid, "this worker cannot give the actor a token and the address of the control plane")
 	}
 	servers := withPair(n.conf.Server(), strings.Fields(string(values[entropy.EnvServer])))
+	n.slots.noteServers(a.AssignmentID, servers)
 	values[entropy.EnvServer], values[entropy.EnvParentID] = []byte(servers), []byte{}
 	if depth := len(a.Ancestors); depth > 0 {
 		values[entropy.EnvParentID] = []byte(a.Ancestors[depth-1])
@@ -42,8 +75,8 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 	return nil
 }
 
-// withPair adds the addresses of a pair of control planes to a single URL, so that an actor survives a failover.
-// It requires TLS, which proves that an address belongs to this cluster.
+// withPair adds the addresses of a pair of control planes to a single URL, for pairs of an earlier release, which
+// send no [entropy.HeaderPlanes]. It requires TLS, which proves that an address belongs to this cluster.
 func withPair(servers string, addresses []string) string {
 	host, secure := strings.CutPrefix(servers, "https://")
 	for _, address := range addresses {

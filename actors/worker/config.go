@@ -39,7 +39,7 @@ type Config struct {
 	Resources entropy.Resources
 	// Service is the control plane. Required.
 	Service entropy.WorkerService
-	// Server returns the control plane's URL, which actors get. Nil means that the node runs none.
+	// Server returns the control plane's URLs, separated by commas, which actors get. Nil means that the node runs none.
 	Server func() string
 	// Handlers are the Go handlers offered, by name. A job with a handler goes
 	// only to workers that offer it.

@@ -53,7 +53,8 @@ type Node struct {
 	accepting accepting
 	life      context.Context // of Run; ends after the last session
 
-	toldOutdated atomic.Bool // the newest registration has labelSupervisor
+	updatingActors sync.Mutex  // held by updateActors
+	toldOutdated   atomic.Bool // the newest registration has labelSupervisor
 
 	drained  atomic.Bool  // by Drain
 	contact  atomic.Int64 // Unix nanoseconds of the newest answer of the control plane

@@ -152,6 +152,24 @@ func TestContractByAShortAnswer(t *testing.T) {
 	})
 }
 
+// proves L-2: a heartbeat renews a lease by its own TTL, and not by the registration's.
+func TestContractByTheLeaseOfTheJob(t *testing.T) {
+	f := newFabric(t)
+	f.ttl = 24 * time.Hour
+	startNode(t, Config{Service: f, Exec: true})
+	f.await(t, "a heartbeat", func() bool { return f.beats > 0 })
+	f.do(func() { f.ttl, f.deduct = 2*time.Second, 2*time.Second })
+	spec := script("sleep 3600")
+	spec.Disconnect.Worker = entropy.DisconnectStop
+	j := f.submit("a", spec)
+	f.awaitDone(t, j)
+	f.do(func() {
+		if j.completion.Reason != entropy.ReasonContract {
+			t.Errorf("%+v", j.completion)
+		}
+	})
+}
+
 // proves L-6: a wedged executor means no heartbeat; when it moves again they
 // come again.
 func TestWedgedSupervisorMeansNoHeartbeat(t *testing.T) {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -212,7 +213,7 @@ func (n *Node) registered(reg entropy.Registered) {
 	n.wanted.reset(reg.Incarnation)
 	n.out.unpark()
 	var stops []entropy.StopDirective
-	n.slots.markTrees(reg.Held)
+	n.slots.describe(reg.Held)
 	for _, v := range reg.Held {
 		if v.Verdict == entropy.VerdictStop {
 			stops = append(stops, entropy.StopDirective{AssignmentID: v.AssignmentID, Reason: entropy.ReasonSuperseded})
@@ -373,9 +374,12 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 		return err
 	}
 	s.n.touched()
-	s.renew(ctx, held, reply.Directives, deadline.Trust(sent, s.reg.LeaseTTL.D())-max(0, reply.Deduct.D()))
+	s.renew(ctx, held, reply.Directives, sent-max(0, reply.Deduct.D()))
 	s.obey(reply.Directives)
 	s.repeatAcks(held)
+	if len(held) > 0 {
+		s.work.Go(s.n.updateActors)
+	}
 	if reply.Tunnels || reply.Directives.Drain {
 		s.polls.wake()
 	}
@@ -383,8 +387,8 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 }
 
 // renew moves the end of trust of what the heartbeat named and the fabric did
-// not ask to stop.
-func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Directives, trust time.Duration) {
+// not ask to stop. Each lease lasts its own TTL from since.
+func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Directives, since time.Duration) {
 	stop := make(map[entropy.AssignmentID]bool, len(d.Stop))
 	for _, x := range d.Stop {
 		stop[x.AssignmentID] = true
@@ -395,13 +399,13 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Dire
 			ids = append(ids, h.AssignmentID)
 		}
 	}
-	if len(ids) == 0 {
-		return
-	}
-	s.n.slots.renew(ids, trust)
-	for _, ex := range s.n.executors() {
-		if err := ex.renew(ctx, ids, trust); err != nil {
-			s.n.log.Error("cannot pass a lease renewal to the executor", slog.Any("error", err))
+	for ttl, ids := range s.n.slots.byTTL(ids) {
+		trust := deadline.Trust(since, cmp.Or(ttl, s.reg.LeaseTTL.D()))
+		s.n.slots.renew(ids, trust)
+		for _, ex := range s.n.executors() {
+			if err := ex.renew(ctx, ids, trust); err != nil {
+				s.n.log.Error("cannot pass a lease renewal to the executor", slog.Any("error", err))
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -39,12 +40,16 @@ type holding struct {
 	trust   time.Duration    // of its lease, by the newest renewal
 	terms   supervisor.Terms // zero: unknown
 
+	ttl     time.Duration // of its lease; 0: unknown
+	actor   bool          // it may be an actor
+	servers string        // the control plane's URLs that it was last given
+
 	unanswered *entropy.Assignment // not nil while it is suspended
 	repeated   bool                // it was suspended: a repeated ACK does not renew its lease
 }
 
 func newHolding(a *entropy.Assignment) *holding {
-	return &holding{job: a.JobID, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
+	return &holding{job: a.JobID, ttl: a.TTL.D(), actor: a.Spec.Actor, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
 }
 
 // maxHad bounds slots.had.
@@ -62,6 +67,23 @@ func (s *slots) adopt(h entropy.Held, ex executor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held[h.AssignmentID] = &holding{job: h.JobID, gpus: h.GPUs, ex: ex, acked: true, settled: true}
+}
+
+// describe notes what the control plane knows about the assignments of an earlier agent.
+func (s *slots) describe(verdicts []entropy.HeldVerdict) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range verdicts {
+		h := s.held[v.AssignmentID]
+		if h == nil {
+			continue
+		}
+		h.ttl = cmp.Or(v.TTL.D(), h.ttl)
+		if v.InTree && !h.inTree {
+			h.inTree, h.actor = true, true
+			s.inTrees++
+		}
+	}
 }
 
 // reserve takes slots for claimed assignments and returns those that had none
@@ -237,6 +259,21 @@ func (s *slots) settle(ids []entropy.AssignmentID, ex executor) {
 			h.ex, h.settled = ex, true
 		}
 	}
+}
+
+// byTTL groups assignments by the TTL of their leases; 0 stands for an unknown one.
+func (s *slots) byTTL(ids []entropy.AssignmentID) map[time.Duration][]entropy.AssignmentID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	groups := make(map[time.Duration][]entropy.AssignmentID)
+	for _, id := range ids {
+		var ttl time.Duration
+		if h := s.held[id]; h != nil {
+			ttl = h.ttl
+		}
+		groups[ttl] = append(groups[ttl], id)
+	}
+	return groups
 }
 
 // renew notes a newer end of trust for the assignments that no executor has yet.

@@ -93,6 +93,7 @@ type HeldVerdict struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	Verdict      Verdict           `json:"verdict"`           // VerdictKeep, VerdictReattached, VerdictReport or VerdictStop
 	InTree       bool              `json:"in_tree,omitempty"` // its job is an actor, or descends from one
+	TTL          core.Duration     `json:"ttl,omitzero"`      // of its lease, if it has one
 }
 
 // ClaimRequest asks for work.

@@ -219,6 +219,7 @@ type Server struct {
 	origin  *http.CrossOriginProtection
 
 	epoch      []string // of the header; nil: none
+	reach      reachReports
 	superseded atomic.Bool
 
 	stopping context.Context // canceled when Serve is told to end

@@ -58,6 +58,9 @@ func (s *Server) metrics(w *response, r *http.Request) error {
 // healthz says that the process lives and answers. It asks nothing of the
 // service: a busy control plane is not to be restarted for being busy.
 func (s *Server) healthz(w *response, r *http.Request) error {
+	if s.conf.Pair != nil {
+		s.reach.noteSearch(r)
+	}
 	return answer(w, http.StatusOK, map[string]string{"status": "ok"})
 }
 

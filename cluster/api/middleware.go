@@ -50,8 +50,9 @@ type response struct {
 	status int           // 0 until the header is written
 	idle   time.Duration // see Config.IdleTimeout
 
-	journal Journal // said on the answer; nil: to nobody without a credential
-	pair    Pair    // confirms the answer; nil: nobody has to
+	journal  Journal // said on the answer; nil: to nobody without a credential
+	announce Pair    // likewise, its addresses
+	pair     Pair    // confirms the answer; nil: nobody has to
 }
 
 // WriteHeader remembers the status.
@@ -59,6 +60,9 @@ func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		if w.journal != nil {
 			w.Header()[entropy.HeaderPosition] = []string{w.journal.Position().String()}
+		}
+		if planes := addressesOf(w.announce); planes != "" {
+			w.Header()[entropy.HeaderPlanes] = []string{planes}
 		}
 		w.confirm()
 		w.status = status
@@ -149,7 +153,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		if err != nil {
 			return err
 		}
-		w.journal = s.conf.Journal
+		w.journal, w.announce = s.conf.Journal, s.conf.Pair
 		place := seat{p, roomOf(&rt, r)}
 		if err := s.flight.enter(place); err != nil {
 			return err

@@ -22,6 +22,14 @@ type Pair interface {
 	WitnessOrder(worker string) *entropy.WitnessOrder
 }
 
+// addressesOf returns the value of [entropy.HeaderPlanes]; "" without a pair.
+func addressesOf(p Pair) string {
+	if pair, ok := p.(interface{ Addresses() []string }); ok { // Pair is exported, so it cannot gain the method
+		return strings.Join(pair.Addresses(), " ")
+	}
+	return ""
+}
+
 // barrierTimeout is how long an answer waits for the standby. It outlasts the wait for a witness.
 const barrierTimeout = 5 * time.Second
 

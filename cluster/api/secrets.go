@@ -56,7 +56,7 @@ func (s *Server) removeSecret(w *response, r *http.Request) error {
 }
 
 // jobSecrets gives a worker the secrets of a job that it is about to start. An actor also gets
-// the addresses of a pair, which the worker turns into URLs.
+// the addresses of a pair, for workers of earlier releases, which ignore [entropy.HeaderPlanes].
 func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	var body entropy.Held
 	secrets, err := s.secrets()
@@ -64,9 +64,8 @@ func (s *Server) jobSecrets(w *response, r *http.Request) error {
 		return err
 	}
 	reply, err := secrets.JobSecrets(r.Context(), body)
-	// Pair is exported, so it cannot gain the method.
-	if pair, ok := s.conf.Pair.(interface{ Addresses() []string }); ok && reply.Values[entropy.EnvToken] != nil {
-		reply.Values[entropy.EnvServer] = []byte(strings.Join(pair.Addresses(), " "))
+	if planes := addressesOf(s.conf.Pair); planes != "" && reply.Values[entropy.EnvToken] != nil {
+		reply.Values[entropy.EnvServer] = []byte(planes)
 	}
 	return w.result(reply, err)
 }

@@ -112,6 +112,9 @@ func (s *Server) heartbeat(w *response, r *http.Request) error {
 	if err := readWorker(w, r, 4*batchBody, &body); err != nil {
 		return err
 	}
+	if s.conf.Pair != nil {
+		s.reach.noteHeartbeat(r, body.Incarnation)
+	}
 	reply, err := s.conf.Worker.Heartbeat(r.Context(), body)
 	if err != nil {
 		return err

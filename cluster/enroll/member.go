@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -113,7 +114,12 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}
-	proving := m.dial
+	proving, standbys := m.dial, serverlist.File(filepath.Join(conf.Dir, serverlist.Name))
+	proving.Standbys, proving.OnStandbys = standbys.Read, func(servers []string) {
+		if err := standbys.Update(servers); err != nil {
+			m.conf.Logger.Warn("cannot save the standby's address", "error", err)
+		}
+	}
 	proving.OnEpoch = func(epoch uint64) {
 		if err := identity.SaveEpoch(conf.Dir, epoch); err != nil {
 			m.conf.Logger.Warn("cannot save the control plane's epoch", "epoch", epoch, "error", err)
@@ -269,9 +275,9 @@ func (m *Member) certify(ctx context.Context, csr string) (string, error) {
 	m.mu.Lock()
 	conf, known, keyring := m.dial, m.known, m.ring.Version
 	m.mu.Unlock()
-	servers := conf.Server
-	if conf.Server = m.Server(); strings.Contains(servers, ",") {
-		conf.Server += "," + servers // the client may be choosing among them just now
+	conf.Standbys = m.Servers // the client may be choosing among them just now
+	if !strings.Contains(conf.Server, ",") {
+		conf.Server = m.Server()
 	}
 	if conf.CAPin != "" {
 		conf.CAPin = known.CAPin

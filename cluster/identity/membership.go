@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/serverlist"
 )
 
 // The files that a worker keeps in its data directory, and a control plane too
@@ -72,7 +73,8 @@ func SaveMembership(dir string, m Membership, k Keyring) error {
 // spool and the files of its jobs stay. It returns the names of the files that were there.
 func Forget(dir string) (removed []string, err error) {
 	// the memory first: a rest of it must not bind
-	for _, name := range []string{MembershipFile, ClusterKeyFile, WorkerKeyFile, ServerFile, SigningKeyFile, ClientCertFile, ClientKeyFile, EpochFile} {
+	for _, name := range []string{MembershipFile, ClusterKeyFile, WorkerKeyFile, ServerFile, SigningKeyFile, ClientCertFile, ClientKeyFile, EpochFile,
+		serverlist.Name} {
 		switch err := os.Remove(filepath.Join(dir, name)); {
 		case err == nil:
 			removed = append(removed, name)

@@ -11,10 +11,10 @@ import (
 // Certified has a client prove itself by a certificate too, to a control plane that wants
 // one. The key of this account lies beside its login; each token has its certificate.
 func (f *Finder) Certified(conf entropy.ClientConfig) entropy.ClientConfig {
-	beside := f.LoginFile()
-	if progress := f.Getenv("ENTROPY_PROGRESS"); progress != "" && IsJobToken(conf.Token) {
-		beside = progress // an attempt's files go with it
+	if dir := f.attemptDir(conf.Token); dir != "" {
+		return CertifiedIn(dir, conf) // an attempt's files go with it
 	}
+	beside := f.LoginFile()
 	if beside == "" {
 		return conf
 	}

@@ -61,7 +61,7 @@ func (f *Finder) Client() (entropy.ClientConfig, error) {
 		return entropy.ClientConfig{}, err
 	}
 	roots, err := f.Roots(server, token)
-	return f.Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy, Spawner: f.Spawner()}), err
+	return f.Certified(f.withStandbys(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy, Spawner: f.Spawner()})), err
 }
 
 // Spawner returns the attempt that this program runs in, or the zero value outside of a job.

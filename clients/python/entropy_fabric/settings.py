@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import ipaddress
 import json
 import os
@@ -22,6 +23,7 @@ class Settings(NamedTuple):
     server: str  # its URL, without a slash at the end; those of standbys follow after commas
     ticket: Ticket
     trust: Trust
+    standbys: str = ""  # the file that lists the URLs of a pair, for a login or an actor
 
 
 def find(server: Optional[str] = None, token: Optional[str] = None, token_file: Optional[File] = None,
@@ -33,7 +35,17 @@ def find(server: Optional[str] = None, token: Optional[str] = None, token_file: 
     server = server or environ.get("ENTROPY_SERVER") or kept.get("server") or local
     ticket = _token(server, token, token_file, environ, kept, data, local)
     trust = trust_of(server, ticket, ca_file, environ)
-    return Settings(",".join(_url(s.strip(), trust.pinned) for s in server.split(",")), ticket, trust)
+    standbys = _standbys_file(server, ticket, kept, environ)
+    return Settings(",".join(_url(s.strip(), trust.pinned) for s in server.split(",")), ticket, trust, standbys)
+
+
+def _standbys_file(server: str, ticket: Ticket, kept: Mapping[str, str], environ: Mapping[str, str]) -> str:
+    """Returns the list of servers that an actor gets from its worker, or that a login shares with the command line."""
+    if ticket.secret.startswith("ent_job_") and environ.get("ENTROPY_PROGRESS"):
+        return os.path.join(os.path.dirname(environ["ENTROPY_PROGRESS"]), "entropy.servers")
+    if kept.get("server") != server or not kept.get("token", "").endswith(ticket.secret):
+        return ""
+    return os.path.join(_config_dir(environ), "login-%s.servers" % hashlib.sha256((server + " " + kept["token"]).encode()).hexdigest()[:16])
 
 
 def trust_of(server: str, ticket: Ticket, ca_file: Optional[File], environ: Mapping[str, str] = os.environ) -> Trust:
@@ -97,11 +109,15 @@ def data_dir(environ: Mapping[str, str]) -> str:
     return os.path.join(environ.get("HOME") or os.path.expanduser("~"), ".local", "state", "entropy")
 
 
-def _login(environ: Mapping[str, str]) -> Mapping[str, str]:
+def _config_dir(environ: Mapping[str, str]) -> str:
     config = environ.get("XDG_CONFIG_HOME", "")
     if not os.path.isabs(config):
         config = os.path.join(environ.get("HOME") or os.path.expanduser("~"), ".config")
-    file = os.path.join(config, "entropy", "login.json")
+    return os.path.join(config, "entropy")
+
+
+def _login(environ: Mapping[str, str]) -> Mapping[str, str]:
+    file = os.path.join(_config_dir(environ), "login.json")
     text = _read(file)
     try:
         kept = json.loads(text or "{}")

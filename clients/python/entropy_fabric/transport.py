@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from . import attempt
 from .errors import EntropyError, InvalidRequest, OutcomeUnknown, Unavailable, error_of
+from .servers import Servers
 from .settings import Settings
 from .values import plain
 
@@ -57,11 +58,12 @@ class Transport:
     """Makes calls. It is safe for use by several threads, and after a fork."""
 
     def __init__(self, settings: Settings, patience: float) -> None:
-        self.servers, self._servers = settings.server, settings.server.split(",")
-        self.server, self._settings, self._patience = self._servers[0], settings, patience
+        self.servers = settings.server
+        self.server, self._settings, self._patience = settings.server.split(",")[0], settings, patience
         self.actor = settings.ticket.secret.startswith("ent_job_")  # whether the token is a job's
         if self.actor:  # its calls wait until the attempt is reattached or superseded
             self._patience = float("inf")
+        self._known = Servers(settings, save=not self.actor)
         self._located = False  # whether a server was chosen, and no call has failed since
         self._lock = threading.Lock()
         self._idle: List[_Connection] = []
@@ -117,7 +119,7 @@ class Transport:
     def open(self, method: str, path: str, body: Union[bytes, IO[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
              headers: Optional[Mapping[str, str]] = None, timeout: float = STALL_TIMEOUT) -> "Answer":
         """Sends one request once. The caller closes the answer."""
-        if len(self._servers) > 1 and not self._located:
+        if not self._located:
             self._locate()
         try:
             return self._send(method, path, body, query, headers, timeout)
@@ -127,18 +129,22 @@ class Transport:
 
     def _locate(self) -> None:
         """Moves to the server with the highest epoch. Stays when none answers."""
+        servers = self._known.candidates(self.server)
+        if len(servers) == 1:
+            self._located = True
+            return
         answers: "queue.Queue[tuple[int, str]]" = queue.Queue()
-        for server in self._servers:
+        for server in servers:
             threading.Thread(target=lambda s: answers.put((self._epoch_at(s), s)), args=(server,), daemon=True).start()
-        best, least, wait = self.server, max(self._epoch, 1), LOCATE[0]
-        for _ in self._servers:
+        epochs, least, wait = dict.fromkeys(servers, 0), max(self._epoch, 1), LOCATE[0]
+        for _ in servers:
             try:
                 epoch, server = answers.get(timeout=wait)
             except queue.Empty:
                 break
             if epoch >= least:
-                best, least, wait = server, epoch + 1, LOCATE[1]
-        self.server, self._located = best, True
+                epochs[server], wait = epoch, LOCATE[1]
+        self.server, self._located = max(servers, key=lambda s: epochs[s]), True
         self.close()
 
     def _epoch_at(self, server: str) -> int:
@@ -189,6 +195,8 @@ class Transport:
             except BaseException:
                 answer.close()
                 raise
+            if answer.response.getheader("Entropy-Position") and connection.server == self.server:  # it has accepted the credential
+                self._known.learn(connection.server, answer.response.getheader("Entropy-Planes") or "")
             return answer
 
     def _take(self) -> "tuple[_Connection, bool]":

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta, timezone
 import fabric  # noqa: F401  puts the package on the path
 import entropy_fabric
 from entropy_fabric import Client, InvalidRequest, JobFailed, NotAllowed, settings, spec, trust, values
+from entropy_fabric.servers import Servers
 from entropy_fabric.client import _line
 from entropy_fabric.logs import _lines
 
@@ -150,6 +151,17 @@ class TestSettings(unittest.TestCase):
         self.write("token", "filed")
         self.assertEqual(self.find(ENTROPY_SERVER="lab2:7600", ENTROPY_TOKEN_FILE=str(self.home / "token")), ("https://lab2:7600", "filed"))
         self.assertEqual(self.find("localhost:1", ENTROPY_TOKEN="given"), ("http://localhost:1", "given"))
+
+    def test_announced_servers(self):
+        def known(server):
+            self.write("config/entropy/login.json", json.dumps({"server": server, "token": "mine"}))
+            return Servers(settings.find(environ=self.environment), save=True)
+
+        for server, want in {"https://a:1": ["https://b:1"], "http://127.0.0.1:1": ["http://127.0.0.2:1"], "http://127.0.0.1:9": [], "http://a:1": []}.items():
+            known(server).learn(server, "b:1 127.0.0.2:1 [fe80::1%eth0]:1 u@b:1")
+            self.assertEqual(known(server).candidates(server), [server, *want])
+            known(server).learn(server, "")
+            self.assertEqual(known(server).candidates(server), [server])
 
     def test_standby(self):
         class Control(http.server.BaseHTTPRequestHandler):

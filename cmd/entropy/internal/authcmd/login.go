@@ -62,7 +62,10 @@ func loginCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := a.Dial(a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy}))
+		var standbys []string
+		conf := a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy})
+		conf.OnStandbys = func(servers []string) { standbys = servers }
+		service, err := a.Dial(conf)
 		if err != nil {
 			return err
 		}
@@ -70,7 +73,8 @@ func loginCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		kept, err := json.Marshal(connect.Login{Server: server, Token: token})
+		login := connect.Login{Server: server, Token: token}
+		kept, err := json.Marshal(login)
 		if err != nil {
 			return err
 		}
@@ -80,6 +84,7 @@ func loginCommand(a *cli.App) *cobra.Command {
 		if err := identity.WriteSecretFile(file, string(kept)); err != nil {
 			return err
 		}
+		a.Finder().SaveStandbys(login, standbys)
 		return a.One(who, func() error { return a.Printf("%s\n", cli.Printable(nameOf(who, server))) })
 	})
 }
@@ -113,6 +118,9 @@ func logoutCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "logout", Short: "Remove the saved login", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(context.Context, []string) error {
 		if file := a.Finder().LoginFile(); file != "" {
+			if login, err := a.Finder().Login(); err == nil {
+				a.Finder().SaveStandbys(login, nil)
+			}
 			if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("remove the saved login: %w", err)
 			}

@@ -1,0 +1,102 @@
+package entropy
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// HeaderReach is on a worker's heartbeats: "true" if the worker reaches the standby and otherwise "false",
+// then a space and the [HeaderPlanes] that it has checked. It is not in the body, because a standby of an
+// earlier release may take over, and would refuse the unknown field.
+const HeaderReach = "Entropy-Reach"
+
+const (
+	// reachInterval is how long a successful check counts. A failed one is repeated with each heartbeat.
+	reachInterval = 15 * time.Second
+	// reachWait is how long a heartbeat waits for a check. The next one reports a slower check.
+	reachWait = 100 * time.Millisecond
+)
+
+// reachCheck is a worker's latest attempt to connect to the standby.
+type reachCheck struct {
+	mu      sync.Mutex
+	running bool
+	planes  string // the HeaderPlanes that was checked
+	reached bool
+	at      time.Time
+}
+
+// reachReport returns the value of [HeaderReach], after a new check if one is due.
+func (c *Client) reachReport(ctx context.Context) string {
+	c.announced.mu.Lock()
+	planes := c.announced.header
+	c.announced.mu.Unlock()
+	r := &c.reach
+	if r.begin(planes) {
+		wait, done := context.WithTimeout(ctx, reachWait)
+		go func() {
+			defer done()
+			reached := c.reachesStandby(context.WithoutCancel(ctx))
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.running, r.planes, r.reached, r.at = false, planes, reached, time.Now()
+		}()
+		<-wait.Done()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strconv.FormatBool(r.reached) + " " + r.planes
+}
+
+// begin reports whether the caller should run a check now.
+func (r *reachCheck) begin(planes string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if planes == "" || r.running || r.reached && r.planes == planes && time.Since(r.at) < reachInterval {
+		return false
+	}
+	r.running = true
+	return true
+}
+
+// reachesStandby reports whether any other address of the client leads to a standby. Behind NAT, that is
+// a configured address and not the announced one.
+func (c *Client) reachesStandby(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	var configured, announced, untrusted atomic.Bool
+	for _, server := range c.candidates(c.base())[1:] {
+		all.Go(func() {
+			switch standby, err := c.isStandby(ctx, server); {
+			case standby && containsURL(c.servers, server):
+				configured.Store(true)
+				cancel()
+			case standby:
+				announced.Store(true)
+			case c.pin == nil && isCertificateError(err): // the client trusts only a proxy, so it would refuse the standby too
+				untrusted.Store(true)
+			}
+		})
+	}
+	all.Wait()
+	return configured.Load() || announced.Load() && !untrusted.Load()
+}
+
+// isStandby reports whether a server accepts a connection and closes it, as a standby does. A reverse
+// proxy turns that into an error status.
+func (c *Client) isStandby(ctx context.Context, server *url.URL) (bool, error) {
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{TLSHandshakeStart: func() { connected.Store(true) }, GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	status, epoch, err := c.probe(httptrace.WithClientTrace(ctx, trace), server)
+	if err != nil {
+		return connected.Load() && ctx.Err() == nil && !isStranger(err) && !isCertificateError(err), err
+	}
+	return epoch == 0 && (status == http.StatusBadGateway || status == http.StatusServiceUnavailable), nil
+}

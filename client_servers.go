@@ -1,0 +1,133 @@
+package entropy
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// HeaderPlanes is on the answers of a synchronous pair to callers with a credential. It lists the
+// addresses of the pair's control planes as HOST:PORT, separated by spaces.
+const HeaderPlanes = "Entropy-Planes"
+
+// maxStandbys bounds the addresses that a client takes from one answer or from its memory.
+const maxStandbys = 8
+
+// announcement is the latest [HeaderPlanes] that a client has received.
+type announcement struct {
+	mu      sync.Mutex
+	from    *url.URL // the server that sent it
+	header  string
+	servers []string // the URLs that the client took from it
+}
+
+// Servers returns all URLs at which the client looks for its control plane: the one in use, those
+// of [ClientConfig], and those that a synchronous pair has announced.
+func (c *Client) Servers() (servers []string) {
+	for _, u := range c.candidates(c.base()) {
+		servers = append(servers, u.String())
+	}
+	return servers
+}
+
+// candidates returns the servers to choose from, in order of preference. The first is current.
+func (c *Client) candidates(current *url.URL) []*url.URL {
+	c.announced.mu.Lock()
+	standbys := c.standbys()
+	c.announced.mu.Unlock()
+	all := []*url.URL{current}
+	if len(c.servers) == 1 && len(standbys) == 0 { // SetServer replaces a single address
+		return all
+	}
+	for _, u := range slices.Concat(c.servers, standbys) {
+		if !containsURL(all, u) {
+			all = append(all, u)
+		}
+	}
+	return all
+}
+
+func containsURL(list []*url.URL, u *url.URL) bool {
+	return slices.ContainsFunc(list, func(v *url.URL) bool { return *v == *u })
+}
+
+// standbys returns the announced and the remembered servers. The caller holds announced.mu.
+func (c *Client) standbys() []*url.URL {
+	all := c.verifiable(c.announced.servers)
+	if c.conf.Standbys != nil && !c.conf.ServerOnly {
+		all = append(all, c.verifiable(c.conf.Standbys())...)
+	}
+	return all
+}
+
+// verifiable returns the servers that would have to prove as much as the configured one before they
+// get a credential. Plain HTTP proves nothing, so it only leads from loopback to loopback.
+func (c *Client) verifiable(servers []string) (urls []*url.URL) {
+	if c.conf.CAPin != "" && c.conf.ClusterID == "" { // at an IP address, any certificate of that CA would pass
+		return nil
+	}
+	configured := c.servers[0]
+	for _, server := range servers[:min(len(servers), maxStandbys)] {
+		u, err := parseServer(server)
+		if err != nil || u.Scheme != configured.Scheme {
+			continue
+		}
+		if local := loopback(u.Hostname()); local && loopback(configured.Hostname()) || !local && u.Scheme == "https" {
+			urls = append(urls, u)
+		}
+	}
+	return urls
+}
+
+// learn replaces the announced servers with those of an answer, which names none once the pair has ended.
+func (c *Client) learn(req *http.Request, resp *http.Response) {
+	from, header := c.base(), resp.Header.Get(HeaderPlanes)
+	if c.conf.ServerOnly || resp.Header.Get(HeaderPosition) == "" || req.URL.Host != from.Host {
+		return // only the server in use announces, and only after it has accepted the credential
+	}
+	a := &c.announced
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.from == from && a.header == header {
+		return
+	}
+	urls := c.verifiable(announcedURLs(from, header))
+	if !containsURL(slices.Concat(c.servers, urls), from) && containsURL(c.standbys(), from) {
+		urls = append(urls, from) // a former standby that serves alone may not know its own address
+	}
+	a.from, a.header, a.servers = from, header, nil
+	for _, u := range urls {
+		a.servers = append(a.servers, u.String())
+	}
+	if c.conf.OnStandbys != nil {
+		c.conf.OnStandbys(slices.Clone(a.servers))
+	}
+}
+
+// announcedURLs reads the [HeaderPlanes] of a server.
+func announcedURLs(from *url.URL, header string) (servers []string) {
+	addresses := strings.Fields(header)
+	if from.Scheme == "http" && !slices.ContainsFunc(addresses, func(a string) bool { return strings.HasSuffix(a, ":"+from.Port()) }) {
+		return nil // the port is forwarded, so these are the loopback addresses of another host
+	}
+	for _, address := range addresses {
+		if !strings.ContainsAny(address, "%/,") { // a zone names a network interface of another host
+			servers = append(servers, from.Scheme+"://"+address)
+		}
+	}
+	return servers
+}
+
+// untilMoved returns a context that also ends when the client moves to another server.
+func (c *Client) untilMoved(ctx context.Context) (context.Context, func()) {
+	c.locate(ctx) // first, or finding the server would end the context
+	ctx, leave := context.WithCancelCause(ctx)
+	unhook := context.AfterFunc(c.at.Load().stay, func() { leave(errMoved) })
+	return ctx, func() {
+		unhook()
+		leave(nil)
+	}
+}

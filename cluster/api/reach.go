@@ -1,0 +1,90 @@
+package api
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	// searchWindow is how long before a worker's first heartbeat a search from its host counts as its own.
+	searchWindow = time.Minute
+	// maxSearches bounds the hosts whose searches are remembered.
+	maxSearches = 1 << 14
+)
+
+// reachReports records whether each worker could follow a failover. The zero value is ready to use.
+//
+// Workers of earlier releases do not report that. But one that has several addresses searches for the
+// serving plane with GET /healthz whenever it or the plane starts, and one with a single address never does.
+type reachReports struct {
+	mu       sync.Mutex
+	workers  map[entropy.WorkerID]reachReport
+	searches map[string]time.Time // by host
+}
+
+type reachReport struct {
+	incarnation uint64
+	header      string // entropy.HeaderReach
+	searched    bool
+}
+
+// noteSearch records a health check that a client of an earlier release may have sent.
+func (all *reachReports) noteSearch(r *http.Request) {
+	if !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
+		return
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.searches == nil {
+		all.searches = make(map[string]time.Time)
+	}
+	if len(all.searches) >= maxSearches {
+		maps.DeleteFunc(all.searches, func(_ string, at time.Time) bool { return time.Since(at) > searchWindow })
+	}
+	if len(all.searches) < maxSearches {
+		all.searches[remote(r)] = time.Now()
+	}
+}
+
+// noteHeartbeat records the report of the calling worker.
+func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) {
+	id := entropy.WorkerID(entropy.PrincipalFrom(r.Context()).Name)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.workers == nil {
+		all.workers = make(map[entropy.WorkerID]reachReport)
+	}
+	report := all.workers[id]
+	if report.incarnation != incarnation {
+		report = reachReport{incarnation: incarnation, searched: time.Since(all.searches[remote(r)]) < searchWindow}
+	}
+	report.header = r.Header.Get(entropy.HeaderReach)
+	all.workers[id] = report
+}
+
+// FailoverObstacle returns why a live worker might not follow a failover of the pair, and what to do
+// about it, or "".
+func (s *Server) FailoverObstacle(w *entropy.WorkerInfo) string {
+	s.reach.mu.Lock()
+	report, heard := s.reach.workers[w.ID]
+	s.reach.mu.Unlock()
+	reached, planes, _ := strings.Cut(report.header, " ")
+	switch old := heard && report.header == ""; {
+	case !heard && w.LastHeartbeat != nil: // it runs in the control plane's process
+		return ""
+	case old && report.searched:
+		return ""
+	case old:
+		return "an older release does not learn the standby's address; upgrade, or put both addresses in --server"
+	case planes != addressesOf(s.conf.Pair):
+		return "the connection to the standby is not checked yet"
+	case reached != "true":
+		return "the standby's port is unreachable from there; open it, or add an address of the standby to --server"
+	}
+	return ""
+}

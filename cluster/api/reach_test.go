@@ -1,0 +1,34 @@
+package api
+
+import (
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+type pairAt struct{ Pair }
+
+func (pairAt) Addresses() []string { return []string{"a:1", "b:1"} }
+
+func TestFailoverObstacle(t *testing.T) {
+	for _, tc := range []struct{ searcher, report, want string }{
+		{"", "true a:1 b:1", ""},
+		{"", "false a:1 b:1", "unreachable"},
+		{"", "true a:1 replaced:1", "not checked"},
+		{"", "false", "not checked"},
+		{"entropy", "", "older release"},
+		{"Go-http-client/1.1", "", ""},
+	} {
+		s := &Server{conf: Config{Pair: pairAt{}}}
+		r := httptest.NewRequest("GET", "/", nil)
+		r.Header.Set("User-Agent", tc.searcher)
+		r.Header.Set(entropy.HeaderReach, tc.report)
+		s.reach.noteSearch(r)
+		s.reach.noteHeartbeat(r.WithContext(entropy.WithPrincipal(t.Context(), entropy.Principal{Name: "w"})), 1)
+		if got := s.FailoverObstacle(&entropy.WorkerInfo{Worker: entropy.Worker{ID: "w"}}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+			t.Errorf("%+v: got %q", tc, got)
+		}
+	}
+}

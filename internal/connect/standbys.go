@@ -1,0 +1,45 @@
+package connect
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/serverlist"
+)
+
+// withStandbys lets an actor or a logged-in client find a standby that has taken over. A server that
+// is named in the Finder is used alone.
+func (f *Finder) withStandbys(conf entropy.ClientConfig) entropy.ClientConfig {
+	if f.Server != "" {
+		conf.ServerOnly = true
+	} else if dir := f.attemptDir(conf.Token); dir != "" {
+		conf.Standbys = serverlist.File(filepath.Join(dir, serverlist.Name)).Read // the worker writes it
+	} else if l, err := f.Login(); err == nil && l == (Login{conf.Server, conf.Token}) {
+		conf.Standbys, conf.OnStandbys = f.standbysOf(l).Read, func(servers []string) { f.SaveStandbys(l, servers) }
+	}
+	return conf
+}
+
+// attemptDir returns the temporary directory of the attempt that a job token belongs to, or "".
+func (f *Finder) attemptDir(token string) string {
+	if progress := f.Getenv("ENTROPY_PROGRESS"); progress != "" && IsJobToken(token) {
+		return filepath.Dir(progress)
+	}
+	return ""
+}
+
+// standbysOf returns the list of a login. Each has its own, so that a token never goes to the
+// servers of an earlier login.
+func (f *Finder) standbysOf(l Login) serverlist.File {
+	sum := sha256.Sum256([]byte(l.Server + " " + l.Token))
+	return serverlist.File(filepath.Join(filepath.Dir(f.LoginFile()), fmt.Sprintf("login-%x.servers", sum[:8])))
+}
+
+// SaveStandbys replaces the servers that are remembered for a login. A failure is only a warning.
+func (f *Finder) SaveStandbys(l Login, servers []string) {
+	if err := f.standbysOf(l).Update(servers); err != nil && f.Note != nil {
+		f.Note("cannot save the standby's address, so this login may not follow a failover: %v", err)
+	}
+}
