@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"errors"
 	"io"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -30,8 +29,7 @@ type Absent struct {
 // parts have replaced.
 func SortAbsent(dir string, paths []string) (a *Absent, err error) {
 	a = &Absent{Blobs: make(map[string]string), Logs: make(map[entropy.AssignmentID][]string), Checkpoints: make(map[entropy.JobID][]string), dir: dir}
-	u := url.URL{Scheme: "file", OmitHost: true, Path: filepath.Join(dir, PackedFile), RawQuery: "mode=ro&_busy_timeout=5000"}
-	db, err := sql.Open("sqlite3", u.String()) // it connects at the first query
+	db, err := openPackedReader(filepath.Join(dir, PackedFile))
 	if err != nil {
 		return nil, err
 	}

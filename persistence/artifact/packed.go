@@ -89,17 +89,25 @@ func (p *packed) read(a entropy.AssignmentID, stream string) ([]byte, bool, erro
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, false, nil
 	}
-	if err == nil && len(data) < size {
+	if err == nil {
+		data, err = expand(data, size)
+	}
+	return data, err == nil, err
+}
+
+// expand returns the output in a row.
+func expand(data []byte, size int) (_ []byte, err error) {
+	if len(data) < size {
 		var d *zstd.Decoder
 		if d, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); err == nil {
-			data, err = d.DecodeAll(data, make([]byte, 0, size))
+			data, err = d.DecodeAll(data, nil)
 			d.Close()
 		}
 	}
 	if err == nil && len(data) != size {
 		err = fmt.Errorf("it has %d bytes of %d", len(data), size)
 	}
-	return data, err == nil, err
+	return data, err
 }
 
 // size returns how many bytes the output of a stream has; 0 when it is not here.

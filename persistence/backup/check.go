@@ -173,7 +173,7 @@ func (w *taking) download(e *entry, name string) (err error) {
 // rotten reports whether a file of the artifact store no longer has the hash in its name.
 func rotten(ctx context.Context, rel string, f io.ReaderAt, size int64) (bool, error) {
 	sum := filepath.Base(rel)
-	if !entropy.ValidSHA256(sum) || !below(rel, artifactFolder) && !below(rel, checkpointFolder) {
+	if !entropy.ValidSHA256(sum) || !namedByContent(rel) {
 		return false, nil
 	}
 	h := sha256.New()

@@ -32,16 +32,22 @@ type Receiver struct {
 	// Lazy leaves commits in the standby's log for up to a second, which saves most of their
 	// flushes. [Recover] and [Settle] apply the log.
 	Lazy bool
+	// Checks, if set, makes the receiver audit its copy and end when it finds damage. Have and
+	// Pages must then be those that the [Ship] was given.
+	Checks *Checks
+	Have   []Stamp
+	Pages  map[string][]byte
 
-	state   State
-	noted   time.Time // when state was last written
-	log     *pageLog
-	partial string            // the plain file that is being sent whole
-	whole   map[string]string // files that wait for their name: the temporary path by the final one
-	anew    map[string]string // likewise databases, which get it with the commit
-	grown   map[string]record // files that were appended to
-	gone    []string
-	waiting int64 // bytes of whole files
+	inventory inventory
+	state     State
+	noted     time.Time // when state was last written
+	log       *pageLog
+	partial   string            // the plain file that is being sent whole
+	whole     map[string]string // files that wait for their name: the temporary path by the final one
+	anew      map[string]string // likewise databases, which get it with the commit
+	grown     map[string]record // files that were appended to
+	gone      []string
+	waiting   int64 // bytes of whole files
 }
 
 // From reads records until r or ctx ends.
@@ -64,6 +70,11 @@ func (s *Receiver) From(ctx context.Context, r io.Reader) (err error) {
 	if err := errors.Join(s.removeUnfinished(), writeState(s.Dir, s.state)); err != nil {
 		return err
 	}
+	if s.takeInventory(); s.Checks != nil {
+		scrubbing, stop := context.WithCancel(ctx)
+		defer stop()
+		go s.Checks.scrubFiles(scrubbing, s.Dir, s.inventory.found)
+	}
 	in := bufio.NewReaderSize(r, 1<<20)
 	for ctx.Err() == nil {
 		rec, err := readRecord(in)
@@ -73,7 +84,7 @@ func (s *Receiver) From(ctx context.Context, r io.Reader) (err error) {
 		if rec.Commit == nil {
 			err = s.take(rec, in)
 		} else {
-			err = s.commit(*rec.Commit)
+			err = s.commit(ctx, *rec.Commit)
 		}
 		if err != nil {
 			return directory(s.Dir).fault(err)
@@ -113,7 +124,10 @@ const (
 )
 
 // take stores one record. Nothing but an append is visible before it is flushed.
-func (s *Receiver) take(r record, in io.Reader) error {
+func (s *Receiver) take(r record, in io.Reader) (err error) {
+	if in, err = s.track(r, in); err != nil {
+		return err
+	}
 	path := filepath.Join(s.Dir, filepath.FromSlash(r.File))
 	if r.Off == 0 && !r.Pages && !r.Ahead {
 		s.partial = r.File
@@ -232,7 +246,7 @@ const noteInterval = 2 * time.Second
 const lazyBytes = 8 << 20
 
 // commit stores a round: files, then databases, then deletions.
-func (s *Receiver) commit(c Commit) error {
+func (s *Receiver) commit(ctx context.Context, c Commit) error {
 	if s.Accept != nil {
 		if err := s.Accept(c); err != nil {
 			return err
@@ -257,17 +271,25 @@ func (s *Receiver) commit(c Commit) error {
 		return err
 	}
 	if s.log.size > lazyBytes || time.Since(s.noted) > time.Second {
-		return s.apply(c)
+		if err := s.apply(c); err != nil {
+			return err
+		}
 	}
-	return nil
+	if s.log.size > 0 {
+		return nil
+	}
+	return s.audit(ctx)
 }
 
 // apply writes the log into the databases, and the state file.
 func (s *Receiver) apply(c Commit) error {
 	logged := s.log.size > 0
 	if logged {
-		if _, err := redo(s.Dir); err != nil {
+		switch last, err := redo(s.Dir); {
+		case err != nil:
 			return err
+		case last == nil || !last.At.Equal(s.log.last):
+			return s.Checks.report(standbyLog, errors.New("it lacks a commit"))
 		}
 	}
 	if len(s.anew) > 0 { // the log must never be applied to these

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/entropy-fabric/entropy/persistence"
 )
@@ -22,6 +23,7 @@ type pageLog struct {
 	crc  hash.Hash32 // of the bytes since the last commit
 	size int64       // of the pages in it
 	open bool        // it has pages after the last commit
+	last time.Time   // of the last commit
 }
 
 func newCRC() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
@@ -57,7 +59,7 @@ func (l *pageLog) commit(c Commit) error {
 	if !l.open {
 		return nil
 	}
-	c.Note, l.open = "", false
+	c.Note, l.open, l.last = "", false, c.At
 	defer l.crc.Reset()
 	if err := errors.Join(json.NewEncoder(l.w).Encode(record{Commit: &c, CRC: l.crc.Sum32()}), l.w.Flush()); err != nil {
 		return err
@@ -105,7 +107,7 @@ func redo(dir string) (last *Commit, err error) {
 		return nil, err
 	}
 	for name, db := range pages {
-		if err := db.writeTo(filepath.Join(dir, filepath.FromSlash(name)), log); err != nil {
+		if err := db.writeTo(filepath.Join(dir, filepath.FromSlash(name)), log); err != nil && !errors.Is(err, fs.ErrNotExist) { // a lost one is sent again
 			return nil, err
 		}
 	}

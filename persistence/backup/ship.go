@@ -59,6 +59,7 @@ type Ship struct {
 	Pages    map[string][]byte // of the standby's databases, from [PageSums]; those it lacks are sent whole
 	Position func() string     // of the journal, now
 	Every    time.Duration     // between two rounds of To; 0 means half a second
+	Note     string            // for the commits of To
 	LogLimit int64             // of a write-ahead log, in bytes, after which it is reset; 0 means 32 MiB
 	// Files is ignored.
 	//
@@ -66,6 +67,9 @@ type Ship struct {
 	Files time.Duration
 	Now   func() time.Time // nil means time.Now
 	Flush func() error     // sends what was written; nil if the writer has no buffer
+
+	Checks  *Checks // nil: only pages that change on disk during the stream are noticed
+	Suspect bool    // damage was seen earlier, so every database that differs is verified
 
 	w       *bufio.Writer
 	have    map[string]Stamp  // the plain files that the standby has now
@@ -75,6 +79,10 @@ type Ship struct {
 	scanned bool              // the directory was listed once
 	changed map[string]bool   // files to look at; true: written, whatever their stamp says
 	walk    time.Duration     // how long the last listing took, if there is no watcher
+
+	guard      guard
+	background sync.WaitGroup
+	pace       pace
 
 	mu     sync.Mutex
 	ahead  []*transfer
@@ -87,7 +95,7 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 	s.Open(w)
 	defer func() { err = errors.Join(err, s.Close()) }()
 	for {
-		if err := s.Round(ctx, ""); err != nil {
+		if err := s.Round(ctx, s.Note); err != nil {
 			return err
 		}
 		if err := retry.Sleep(ctx, max(s.Every, 9*s.walk)); err != nil {
@@ -111,10 +119,15 @@ func (s *Ship) Open(w io.Writer) {
 			s.have[h.File] = h
 		}
 	}
+	s.startGuard()
 }
 
 // Close releases the databases, and the callers of Ahead.
 func (s *Ship) Close() (err error) {
+	if s.guard.stop != nil {
+		s.guard.stop()
+		s.background.Wait()
+	}
 	for _, t := range s.tails {
 		err = errors.Join(err, t.close())
 	}
@@ -147,16 +160,29 @@ func (s *Ship) Round(ctx context.Context, note string) error {
 		}
 	}
 	if err == nil {
+		gone, err = s.confirmRemovals(ctx, gone)
+	}
+	if err == nil {
 		err = s.files(ctx, conf, gone)
 	}
 	if err == nil {
 		err = s.sendAhead()
 	}
+	if err == nil {
+		err = s.audit()
+	}
 	if err != nil {
 		return err
 	}
 	s.resumed = true
-	if err := errors.Join(s.write(record{Commit: &commit}, nil), s.w.Flush()); err != nil || s.Flush == nil {
+	if err := s.write(record{Commit: &commit}, nil); err != nil {
+		return err
+	}
+	return s.flush()
+}
+
+func (s *Ship) flush() error {
+	if err := s.w.Flush(); err != nil || s.Flush == nil {
 		return err
 	}
 	return s.Flush()

@@ -1,11 +1,8 @@
 package backup
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"database/sql/driver"
-	"encoding/binary"
 	"errors"
 	"io"
 	"io/fs"
@@ -15,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/mattn/go-sqlite3"
 )
@@ -25,6 +23,9 @@ type tail struct {
 	spare     driver.Conn // of the moment before, for the next: opening one costs more than a round
 	tried     int64       // the length of the log when resetting it was last tried
 	released  version     // what was sent of a database that is not in WAL mode
+	sums      *pageSums   // of the moment that was sent
+	shm       *os.File    // kept open for good, like the main file; nil: there is none
+	index     walIndex    // at the last check
 }
 
 // version identifies the content of a database that is not in WAL mode: each commit changes its header.
@@ -72,17 +73,20 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 		s.tails[rel] = t
 	}
 	file, err := keep(path)
-	if errors.Is(err, fs.ErrNotExist) && rel != s.Journal {
+	if errors.Is(err, fs.ErrNotExist) && rel != s.Journal && t.database == nil {
 		return nil
 	}
+	if err == nil && t.database != nil && t.main != file && s.Checks != nil {
+		err = errors.New("it was replaced")
+	}
 	if err != nil {
-		return err
+		return s.Checks.report(rel, err)
 	}
 	if t.database == nil && t.released == versionOf(file) {
 		return nil
 	}
 	if t.database == nil || t.main != file { // or it was replaced
-		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal {
+		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal && len(s.Pages[rel]) <= pageSum {
 			return errors.Join(err, t.close()) // it is being created
 		}
 		if err := errors.Join(t.close(), s.compare(ctx, t, path, rel)); err != nil {
@@ -90,11 +94,14 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 		}
 		return t.releaseUnlessWAL()
 	}
-	if !t.moved(path) {
-		return nil
+	index := readIndex(t.shm)
+	if t.moved(path) {
+		if err := s.changes(ctx, t, path, rel); err != nil {
+			return err
+		}
 	}
-	if err := s.changes(ctx, t, path, rel); err != nil {
-		return err
+	if err := t.checkLog(index); err != nil {
+		return s.Checks.report(rel, err)
 	}
 	if t.end < s.LogLimit {
 		t.tried = 0
@@ -118,79 +125,60 @@ func checkpoint(ctx context.Context, path, mode string) error {
 	return errors.Join(err, conn.Close())
 }
 
-const pageSum = 8 // bytes of a page's SHA-256 that identify it
-
-func sumOf(page []byte) []byte {
-	sum := sha256.Sum256(page)
-	return sum[:pageSum]
-}
-
-// compare sends the pages that differ from the standby's, or all if it has none.
-func (s *Ship) compare(ctx context.Context, t *tail, path, rel string) (err error) {
-	if t.database, err = openDatabase(ctx, path); err != nil {
-		t.database = nil
-		return err
-	}
-	theirs := s.Pages[rel]
-	delete(s.Pages, rel)
-	buf := make([]byte, databasePiece)
-	for off := int64(0); off < t.size; off += int64(len(buf)) {
-		n, err := t.ReadAt(buf, off)
-		if err = errors.Join(err, ctx.Err()); err == nil && theirs == nil {
-			err = s.write(record{File: rel, Mode: 0o600, Anew: true, Size: t.size, Off: off, Len: int64(n)}, buf[:n])
-		}
-		for at := int64(0); at < int64(n) && err == nil && theirs != nil; at += t.page {
-			page, their := buf[at:at+t.page], theirs[min(len(theirs), int((off+at)/t.page)*pageSum):]
-			if off+at == 0 || !bytes.HasPrefix(their, sumOf(page)) { // the first also sets the size
-				err = s.write(record{File: rel, Pages: true, Size: t.size, Off: off + at, Len: t.page}, page)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// changes sends the pages that were committed since the last time.
-func (s *Ship) changes(ctx context.Context, t *tail, path, name string) error {
+// advance moves the snapshot to the newest commit, and returns the pages that have changed. It
+// checks their previous versions, because SQLite copies damage in a page into its next version.
+func (t *tail) advance(ctx context.Context, path string) (changed []uint32, err error) {
 	before, spare := t.database, t.spare
 	t.spare = nil
 	d, err := openAfter(ctx, path, before, spare)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	t.database, d.after = d, nil
+	changed = slices.Sorted(maps.Keys(d.pages))
 	page := make([]byte, d.page)
-	for _, no := range slices.Sorted(maps.Keys(d.pages)) {
-		if _, err = d.wal.ReadAt(page, d.pages[no]); err != nil {
-			break
-		}
-		if err = s.write(record{File: name, Off: int64(no-1) * d.page, Len: d.page, Size: d.size, Pages: true}, page); err != nil {
-			break
-		}
+	for i := 0; t.sums != nil && err == nil && i < len(changed); i++ {
+		err = t.sums.check(before, page, int64(changed[i]-1)*d.page)
 	}
-	if err == nil && len(d.pages) > 0 {
-		var anew bool
-		if anew, err = d.begunAnew(); anew {
-			err = errors.New("the write-ahead log was reset while it was being read")
-		}
+	if before.head == d.head && before.pages != nil {
+		maps.Copy(before.pages, d.pages)
+		d.pages = before.pages
 	}
 	if _, failed := before.conn.(driver.ExecerContext).ExecContext(context.WithoutCancel(ctx), "ROLLBACK", nil); failed == nil {
 		t.spare, before.conn = before.conn, nil
 	}
-	return errors.Join(err, before.close())
+	return changed, errors.Join(err, before.close())
 }
 
-// eachDatabase calls f with the databases of a data directory.
-func eachDatabase(dir string, f func(rel string) error) error {
+// changes sends the pages that were committed since the last time.
+func (s *Ship) changes(ctx context.Context, t *tail, path, rel string) error {
+	changed, err := t.advance(ctx, path)
+	page := make([]byte, t.page)
+	for i := 0; err == nil && i < len(changed); i++ {
+		off := int64(changed[i]-1) * t.page
+		if err = t.read(page, off); err != nil {
+			break
+		}
+		t.sums.set(page, off, t.size)
+		if err := s.write(record{File: rel, Off: off, Len: t.page, Size: t.size, Pages: true}, page); err != nil {
+			return err
+		}
+	}
+	if err != nil && ctx.Err() == nil {
+		return s.Checks.report(rel, err)
+	}
+	return err
+}
+
+// eachFile calls f with the files that have a suffix, in the folders that hold databases.
+func eachFile(dir, suffix string, f func(rel string) error) error {
 	for _, sub := range []string{".", "store"} {
 		entries, err := os.ReadDir(filepath.Join(dir, sub))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		for _, e := range entries {
-			if e.Type().IsRegular() && strings.HasSuffix(e.Name(), ".db") {
+			if e.Type().IsRegular() && strings.HasSuffix(e.Name(), suffix) {
 				if err := f(filepath.Join(sub, e.Name())); err != nil {
 					return err
 				}
@@ -206,7 +194,7 @@ func PageSums(dir string) (map[string][]byte, error) {
 		return nil, err
 	}
 	sums := make(map[string][]byte)
-	return sums, eachDatabase(dir, func(rel string) error {
+	return sums, eachFile(dir, ".db", func(rel string) error {
 		f, err := os.Open(filepath.Join(dir, rel))
 		if err != nil {
 			return err
@@ -214,9 +202,12 @@ func PageSums(dir string) (map[string][]byte, error) {
 		defer f.Close() //nolint:errcheck // it was only read
 		var head [18]byte
 		_, _ = f.ReadAt(head[:], 0) // with a wrong page size no sum matches
-		page := make([]byte, max(512, binary.BigEndian.Uint16(head[16:])))
+		page := make([]byte, pageSize(head[:]))
 		for {
 			if _, err := io.ReadFull(f, page); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+				return nil
+			} else if errors.Is(err, syscall.EIO) { // a bad sector: the database is sent whole
+				delete(sums, rel)
 				return nil
 			} else if err != nil {
 				return err

@@ -91,6 +91,9 @@ func (s *Ship) removed() (gone []string, err error) {
 			gone = append(gone, rel)
 		}
 		if t := s.tails[rel]; t != nil {
+			if t.database != nil && s.Checks != nil {
+				return nil, s.Checks.report(rel, errMissing)
+			}
 			err = errors.Join(err, t.close())
 		}
 		delete(s.changed, rel)
@@ -160,14 +163,23 @@ func stampOf(rel string, info fs.FileInfo) Stamp {
 	return Stamp{rel, info.Size(), info.ModTime().UnixNano()}
 }
 
+func namedByContent(rel string) bool {
+	return below(rel, artifactFolder) || below(rel, checkpointFolder)
+}
+
 // file sends what the standby lacks of a file. Output only grows, and a file named after its
 // content never changes. Others are sent whole.
 func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written bool) error {
 	old, there := s.have[rel]
-	immutable := strings.HasPrefix(rel, "store/blob/") || strings.HasPrefix(rel, "store/checkpoint/")
+	immutable := namedByContent(rel)
 	grows := strings.HasPrefix(rel, "store/log/")
 	if old == stampOf(rel, info) && (immutable || grows || !written) {
 		return nil
+	}
+	if !there || !immutable || old.Size != info.Size() || s.guard.withheld[rel] != nil { // otherwise only the time is sent
+		if sound, err := s.maySend(ctx, rel); !sound {
+			return err
+		}
 	}
 	f, err := os.Open(filepath.Join(s.Dir, rel))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -189,7 +201,7 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if whole, err := s.piece(f, &r); err != nil || !whole {
+		if whole, err := s.piece(f, &r, databasePiece); err != nil || !whole {
 			return err // it was truncated, and its next change sends it
 		}
 	}
@@ -198,8 +210,8 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 }
 
 // piece sends the next piece of a file, and reports whether the file still has it.
-func (s *Ship) piece(f *os.File, r *record) (bool, error) {
-	buf := make([]byte, min(databasePiece, r.Size-r.Off))
+func (s *Ship) piece(f *os.File, r *record, limit int64) (bool, error) {
+	buf := make([]byte, min(limit, r.Size-r.Off))
 	if _, err := f.ReadAt(buf, r.Off); errors.Is(err, io.EOF) {
 		return false, nil
 	} else if err != nil {
@@ -209,74 +221,4 @@ func (s *Ship) piece(f *os.File, r *record) (bool, error) {
 	err := s.write(*r, buf)
 	r.Off += r.Len
 	return true, err
-}
-
-// transfer is a large file that is sent a few pieces in each round.
-type transfer struct {
-	file *os.File
-	next record
-	done chan struct{}
-}
-
-func (t *transfer) end() {
-	t.file.Close()
-	close(t.done)
-}
-
-// aheadBytes is how much of a large file one round carries.
-const aheadBytes = 4 << 20
-
-// Ahead sends the file at from, which is about to be renamed to rel, spread over the next
-// rounds, so that no round waits for all of it. The channel is closed when the file is sent, or
-// cannot be; a round then sends it under its new name. Any goroutine may call Ahead.
-func (s *Ship) Ahead(from, rel string) (<-chan struct{}, error) {
-	f, err := os.Open(from)
-	if err != nil {
-		return nil, err
-	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	t := &transfer{file: f, done: make(chan struct{}),
-		next: record{File: rel, Ahead: true, Size: info.Size(), Mode: uint32(info.Mode().Perm()), Changed: info.ModTime().UnixNano()}}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		t.end()
-	} else {
-		s.ahead = append(s.ahead, t)
-	}
-	return t.done, nil
-}
-
-// Busy reports whether a file of Ahead waits for further rounds.
-func (s *Ship) Busy() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.ahead) > 0
-}
-
-func (s *Ship) sendAhead() (err error) {
-	if !s.Busy() {
-		return nil
-	}
-	s.mu.Lock()
-	t := s.ahead[0]
-	s.mu.Unlock()
-	r, whole := &t.next, true
-	for end := min(r.Size, r.Off+aheadBytes); whole && err == nil && r.Off < end; {
-		whole, err = s.piece(t.file, r)
-	}
-	if err != nil || whole && r.Off < r.Size {
-		return err
-	}
-	if whole {
-		s.have[r.File] = Stamp{r.File, r.Size, r.Changed}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ahead = s.ahead[1:]
-	t.end()
-	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
 
 // The files of a standby beside those that it has a copy of. Their names begin with "standby.".
@@ -51,6 +52,9 @@ func ReadState(dir string) (*State, error) {
 // Stamps returns the plain files of a standby, so that they are not sent again.
 func Stamps(dir string) (all []Stamp, err error) {
 	err = filepath.WalkDir(dir+string(filepath.Separator), func(name string, e fs.DirEntry, err error) error {
+		if e != nil && e.IsDir() && (e.Name() == "lost+found" || strings.HasPrefix(name, filepath.Join(dir, "standby."))) {
+			return fs.SkipDir
+		}
 		if err != nil || !e.Type().IsRegular() || strings.HasSuffix(name, ".db") || unfinished(name) {
 			return err
 		}
@@ -62,6 +66,9 @@ func Stamps(dir string) (all []Stamp, err error) {
 			return nil
 		}
 		info, err := e.Info()
+		if errors.Is(err, fs.ErrNotExist) { // a temporary file
+			return nil
+		}
 		if err == nil {
 			all = append(all, Stamp{filepath.ToSlash(rel), info.Size(), info.ModTime().UnixNano()})
 		}
@@ -86,11 +93,20 @@ func writeState(dir string, s State) error {
 }
 
 // Demote makes a standby of a data directory that nobody has open, and whose journal is at a
-// position. It undoes [Settle].
+// position; "" if it has no copy yet. It undoes [Settle].
 func Demote(ctx context.Context, dir, position string) error {
-	if err := eachDatabase(dir, func(rel string) error {
-		path := filepath.Join(dir, rel)
-		if err := checkpoint(ctx, path, "TRUNCATE"); err != nil {
+	if err := eachFile(dir, ".db-wal", func(rel string) error {
+		path := filepath.Join(dir, strings.TrimSuffix(rel, "-wal"))
+		_, err := os.Stat(path)
+		if err == nil {
+			err = checkpoint(ctx, path, "TRUNCATE")
+		}
+		if rejected(err) && ctx.Err() == nil { // SQLite must never apply this log to the repaired database
+			if err = os.Rename(path+"-wal", path+".unapplied-wal"); errors.Is(err, fs.ErrNotExist) {
+				err = nil
+			}
+		}
+		if err != nil {
 			return fmt.Errorf("checkpoint %s: %w", path, err)
 		}
 		if _, err := os.Stat(path + "-wal"); err == nil { // the last connection removes it
@@ -100,7 +116,13 @@ func Demote(ctx context.Context, dir, position string) error {
 	}); err != nil {
 		return err
 	}
-	return writeState(dir, State{Whole: true, Commit: Commit{Position: position}})
+	return writeState(dir, State{Whole: position != "", Commit: Commit{Position: position}})
+}
+
+// rejected reports whether a database is missing, or so damaged that SQLite rejects it.
+func rejected(err error) bool {
+	e, ok := errors.AsType[sqlite3.Error](err)
+	return errors.Is(err, fs.ErrNotExist) || ok && e.Code != sqlite3.ErrFull && e.Code != sqlite3.ErrBusy && e.SystemErrno == 0
 }
 
 // Settle makes a data directory of a standby, which is not being written any more, and

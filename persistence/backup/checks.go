@@ -1,0 +1,100 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// Checks tells a [Ship] and a [Receiver] how to recognize damage in their own data directory, so
+// that it never replaces a good copy. Paths are relative to that directory. All fields are required.
+type Checks struct {
+	// Guarded reports whether a plain file's loss or damage matters.
+	Guarded func(rel string) bool
+	// Verify reads a database or a guarded file, and returns an error if it is damaged.
+	Verify func(ctx context.Context, rel string) error
+	// Lost returns those of some removed files that should still exist.
+	Lost func(ctx context.Context, gone []string) ([]string, error)
+	// Damaged is told of a damaged or lost file. If the stream can go on without the file, it is
+	// told again in each round.
+	Damaged func(rel string, err error)
+}
+
+func (c *Checks) guards(rel string) bool { return c != nil && c.Guarded(rel) }
+
+// damage is a damaged or lost file.
+type damage struct {
+	rel string
+	why error
+}
+
+func (d damage) Error() string { return d.rel + " is damaged: " + d.why.Error() }
+
+var errMissing = errors.New("it is missing")
+
+// report passes damage to c.Damaged, and returns it.
+func (c *Checks) report(rel string, why error) error {
+	if c != nil {
+		c.Damaged(rel, damage{rel, why})
+	}
+	return damage{rel, why}
+}
+
+// verifyFile checks a guarded file. One that has been removed is not damaged.
+func (c *Checks) verifyFile(ctx context.Context, dir, rel string) (err error) {
+	defer func() {
+		if errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
+			err = nil
+		}
+	}()
+	f, err := os.Open(filepath.Join(dir, rel))
+	if err != nil {
+		return err
+	}
+	defer f.Close() //nolint:errcheck // it was only read
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	switch bad, err := rotten(ctx, rel, f, info.Size()); {
+	case err != nil:
+		return err
+	case bad:
+		return errors.New("it does not match its hash")
+	}
+	return c.Verify(ctx, rel)
+}
+
+const (
+	scrubRest  = 100 // times as long as a scrub has worked, so that it takes 1% of a processor
+	scrubPause = 5 * time.Second
+)
+
+// scrubFiles verifies the guarded files again and again, and sends the damaged ones, until ctx ends.
+func (c *Checks) scrubFiles(ctx context.Context, dir string, found chan<- damage) {
+	began := time.Now()
+	visit := func(rel string, e fs.DirEntry, _ error) error {
+		if e != nil && e.Type().IsRegular() && !unfinished(rel) && c.Guarded(rel) {
+			if err := c.verifyFile(ctx, dir, rel); err != nil {
+				select {
+				case found <- damage{rel, err}:
+				case <-ctx.Done():
+				}
+				began = time.Now()
+			}
+		}
+		if worked := time.Since(began); worked > scrubPause/scrubRest {
+			_ = retry.Sleep(ctx, scrubRest*worked) // ctx is checked below
+			began = time.Now()
+		}
+		return ctx.Err()
+	}
+	for fs.WalkDir(os.DirFS(dir), ".", visit) == nil && retry.Sleep(ctx, scrubPause) == nil {
+		began = time.Now()
+	}
+}

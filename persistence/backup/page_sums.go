@@ -1,0 +1,80 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"time"
+)
+
+const pageSum = 8 // bytes of a page's SHA-256 that identify it
+
+func sumOf(page []byte) []byte {
+	sum := sha256.Sum256(page)
+	return sum[:pageSum]
+}
+
+// pageSize returns the page size in a database's header, or the smallest if that is invalid.
+func pageSize(header []byte) int64 { return int64(max(512, binary.BigEndian.Uint16(header[16:]))) }
+
+// pageSums remembers what was replicated of a database. SQLite has no page checksums, so a page
+// that changes without a commit is noticed only by these.
+type pageSums struct {
+	page int64  // bytes
+	sums []byte // pageSum for each page; zeros if unknown
+	next int64  // the offset at which the scrub continues
+}
+
+// at returns the sum of the page at an offset, or nil.
+func (p *pageSums) at(off int64) []byte {
+	if i := off / p.page * pageSum; i+pageSum <= int64(len(p.sums)) {
+		return p.sums[i : i+pageSum]
+	}
+	return nil
+}
+
+// set records whole pages of a database that now has size bytes.
+func (p *pageSums) set(pages []byte, off, size int64) {
+	n := int(size / p.page * pageSum)
+	p.sums = append(p.sums, make([]byte, max(0, n-len(p.sums)))...)[:n]
+	for at := int64(0); at+p.page <= int64(len(pages)); at += p.page {
+		copy(p.at(off+at), sumOf(pages[at:at+p.page]))
+	}
+}
+
+// check reads the page at an offset into buf, and compares it with its sum, if there is one.
+func (p *pageSums) check(db io.ReaderAt, buf []byte, off int64) error {
+	want := p.at(off)
+	if want == nil || binary.BigEndian.Uint64(want) == 0 {
+		return nil
+	}
+	if _, err := db.ReadAt(buf, off); err != nil {
+		return fmt.Errorf("page %d cannot be read: %w", off/p.page+1, err)
+	}
+	if !bytes.Equal(sumOf(buf), want) {
+		return fmt.Errorf("page %d has changed on disk", off/p.page+1)
+	}
+	return nil
+}
+
+// Both sides of a stream check scrubBytes of each database in each scrubInterval.
+const (
+	scrubBytes    = 1 << 20
+	scrubInterval = time.Second
+)
+
+// scrub checks the next pages.
+func (p *pageSums) scrub(db io.ReaderAt) error {
+	if p.at(p.next) == nil {
+		p.next = 0
+	}
+	buf := make([]byte, p.page)
+	for end := p.next + scrubBytes; p.next < end; p.next += p.page {
+		if err := p.check(db, buf, p.next); err != nil {
+			return err
+		}
+	}
+	return nil
+}

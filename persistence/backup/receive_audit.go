@@ -1,0 +1,98 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// inventory is what a standby's directory should contain.
+type inventory struct {
+	pages   map[string]*pageSums
+	sizes   map[string]int64 // of the guarded files
+	found   chan damage      // by the scrub
+	audited time.Time
+}
+
+func (s *Receiver) takeInventory() {
+	s.inventory = inventory{pages: make(map[string]*pageSums), sizes: make(map[string]int64), found: make(chan damage)}
+	for _, f := range s.Have {
+		if s.Checks.guards(f.File) {
+			s.inventory.sizes[f.File] = f.Size
+		}
+	}
+}
+
+// track notes a record in the inventory, and returns a reader of its bytes.
+func (s *Receiver) track(r record, in io.Reader) (io.Reader, error) {
+	v := &s.inventory
+	switch {
+	case s.Checks == nil:
+	case r.Gone:
+		delete(v.pages, r.File)
+		delete(v.sizes, r.File)
+	case r.Pages || r.Anew:
+		content := make([]byte, r.Len)
+		if _, err := io.ReadFull(in, content); err != nil {
+			return nil, err
+		}
+		if r.Off == 0 && r.Len >= 512 && (r.Anew || v.pages[r.File] == nil) { // a stream starts each database with its first page
+			v.pages[r.File] = &pageSums{page: pageSize(content), sums: s.Pages[r.File]}
+		}
+		if sums := v.pages[r.File]; sums != nil {
+			sums.set(content, r.Off, r.Size)
+		}
+		return bytes.NewReader(content), nil
+	case r.Off+r.Len < r.Size:
+		delete(v.sizes, r.File)
+	case s.Checks.guards(r.File):
+		v.sizes[r.File] = r.Size
+	}
+	return in, nil
+}
+
+// auditFiles is how many files, chosen at random, one audit looks for.
+const auditFiles = 1000
+
+// audit compares a part of the directory with the inventory. The log must have been applied.
+func (s *Receiver) audit(ctx context.Context) error {
+	v := &s.inventory
+	if time.Since(v.audited) < scrubInterval {
+		return nil
+	}
+	v.audited = time.Now()
+	select {
+	case d := <-v.found:
+		// The file may have been replaced since. If it is not counted, the control plane has no better copy.
+		if _, counted := v.sizes[d.rel]; counted && s.Checks.verifyFile(ctx, s.Dir, d.rel) != nil {
+			return s.Checks.report(d.rel, d.why)
+		}
+	default:
+	}
+	for rel, sums := range v.pages {
+		f, err := os.Open(filepath.Join(s.Dir, rel))
+		if err == nil {
+			err = errors.Join(sums.scrub(f), f.Close())
+		}
+		if err != nil {
+			return s.Checks.report(rel, err)
+		}
+	}
+	n := 0
+	for rel, size := range v.sizes {
+		switch info, err := os.Stat(filepath.Join(s.Dir, rel)); {
+		case err != nil:
+			return s.Checks.report(rel, err)
+		case info.Size() != size:
+			return s.Checks.report(rel, errors.New("its size has changed"))
+		}
+		if n++; n == auditFiles {
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+// transfer is a large file that is sent a few pieces in each round.
+type transfer struct {
+	file *os.File
+	next record
+	done chan struct{}
+}
+
+func (t *transfer) end() {
+	t.file.Close()
+	close(t.done)
+}
+
+// One round carries between leastAhead and aheadBytes of large files.
+const (
+	leastAhead = 64 << 10
+	aheadBytes = 4 << 20
+)
+
+// pace adapts the size of rounds to the link, because every answer waits for a round.
+type pace struct {
+	bytes int64
+	full  time.Time // when a round last used all of them
+}
+
+// next returns how many bytes a round may carry.
+func (p *pace) next() int64 {
+	switch took := time.Since(p.full); {
+	case took > 2*time.Second: // the link is very slow, or its speed is unknown
+		p.bytes = 2 * leastAhead
+	case took > 600*time.Millisecond:
+		p.bytes = max(p.bytes/2, leastAhead)
+	case took < 250*time.Millisecond:
+		p.bytes = min(p.bytes*2, aheadBytes)
+	}
+	return p.bytes
+}
+
+// Ahead sends the file at from, which is about to be renamed to rel, spread over the next
+// rounds, so that no round waits for all of it. The channel is closed when the file is sent, or
+// cannot be; a round then sends it under its new name. Any goroutine may call Ahead.
+func (s *Ship) Ahead(from, rel string) (<-chan struct{}, error) {
+	f, err := os.Open(from)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	t := &transfer{file: f, done: make(chan struct{}),
+		next: record{File: rel, Ahead: true, Size: info.Size(), Mode: uint32(info.Mode().Perm()), Changed: info.ModTime().UnixNano()}}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		t.end()
+	} else {
+		s.ahead = append(s.ahead, t)
+	}
+	return t.done, nil
+}
+
+// Busy reports whether a file of Ahead waits for further rounds.
+func (s *Ship) Busy() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.ahead) > 0
+}
+
+func (s *Ship) sendAhead() error {
+	if !s.Busy() {
+		return nil
+	}
+	began := time.Now()
+	for left := s.pace.next(); s.Busy(); {
+		if left == 0 {
+			s.pace.full = began
+			return nil
+		}
+		s.mu.Lock()
+		t := s.ahead[0]
+		s.mu.Unlock()
+		r := &t.next
+		whole, err := s.piece(t.file, r, min(left, databasePiece))
+		if err != nil {
+			return err
+		}
+		if whole {
+			if left -= r.Len; r.Off < r.Size {
+				continue
+			}
+			s.have[r.File] = Stamp{r.File, r.Size, r.Changed}
+			delete(s.guard.withheld, r.File)
+		}
+		s.mu.Lock()
+		s.ahead = s.ahead[1:]
+		s.mu.Unlock()
+		t.end()
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// guard is the state of a ship's [Checks].
+type guard struct {
+	ctx      context.Context // of the work in the background
+	stop     context.CancelFunc
+	found    chan damage      // by the scrub
+	scrubbed time.Time        // the databases
+	withheld map[string]error // damaged or lost files, of which the standby keeps its copy
+	removed  map[string]bool  // guarded files whose removal is not confirmed yet
+	verdict  chan verdict     // nil: no removal is being confirmed
+}
+
+// verdict is the result of [Checks.Lost].
+type verdict struct {
+	gone, lost []string
+	err        error
+}
+
+func (s *Ship) startGuard() {
+	s.guard = guard{found: make(chan damage), withheld: make(map[string]error), removed: make(map[string]bool)}
+	s.guard.ctx, s.guard.stop = context.WithCancel(context.Background())
+	if s.Checks != nil {
+		s.background.Go(func() { s.Checks.scrubFiles(s.guard.ctx, s.Dir, s.guard.found) })
+	}
+}
+
+// keepAlive runs slow work that writes nothing. Meanwhile it sends spaces, which a receiver
+// skips before the next record.
+func (s *Ship) keepAlive(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- work(ctx) }()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-time.After(time.Second / 2):
+		}
+		_ = s.w.WriteByte(' ') // flush returns the error
+		if err := s.flush(); err != nil {
+			cancel()
+			<-done
+			return err
+		}
+	}
+}
+
+// removalDelay gives whatever destroys a data directory the time to reach its databases, which
+// ends the stream before the standby removes anything.
+const removalDelay = 2 * time.Second
+
+// confirmRemovals takes newly removed files, and returns those that the standby may remove now.
+// The confirmation may read the whole journal, so only the first round waits for it.
+func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []string, err error) {
+	g := &s.guard
+	for _, rel := range gone {
+		if s.Checks.guards(rel) {
+			g.removed[rel] = true
+		} else {
+			confirmed = append(confirmed, rel)
+		}
+	}
+	var v verdict
+	switch {
+	case len(g.verdict) > 0:
+		v, g.verdict = <-g.verdict, nil
+	case len(g.removed) == 0 || g.verdict != nil:
+	case !s.resumed:
+		v.gone = slices.Collect(maps.Keys(g.removed))
+		v.err = s.keepAlive(ctx, func(ctx context.Context) (err error) {
+			v.lost, err = s.Checks.Lost(ctx, v.gone)
+			return err
+		})
+	default:
+		later, to := verdict{gone: slices.Collect(maps.Keys(g.removed))}, make(chan verdict, 1)
+		g.verdict = to
+		s.background.Go(func() {
+			if later.err = retry.Sleep(g.ctx, removalDelay); later.err == nil {
+				later.lost, later.err = s.Checks.Lost(g.ctx, later.gone)
+			}
+			to <- later
+		})
+	}
+	for _, rel := range v.lost {
+		if _, back := s.have[rel]; !back {
+			g.withheld[rel] = errMissing
+		}
+		delete(g.removed, rel)
+	}
+	for _, rel := range v.gone {
+		if g.removed[rel] {
+			confirmed = append(confirmed, rel)
+			delete(g.removed, rel)
+			delete(g.withheld, rel)
+		}
+	}
+	return confirmed, v.err
+}
+
+// maySend reports whether a plain file is sound. A damaged key that the standby lacks is an
+// error, because a copy without it is useless.
+func (s *Ship) maySend(ctx context.Context, rel string) (bool, error) {
+	g := &s.guard
+	_, theirs := s.have[rel]
+	theirs = theirs || g.removed[rel] || g.withheld[rel] != nil
+	if !s.Checks.guards(rel) || s.resumed && !theirs {
+		return true, nil
+	}
+	var why error
+	if err := s.keepAlive(ctx, func(ctx context.Context) error {
+		why = s.Checks.verifyFile(ctx, s.Dir, rel)
+		return ctx.Err()
+	}); err != nil {
+		return false, err
+	}
+	switch delete(g.removed, rel); {
+	case why == nil:
+		delete(g.withheld, rel)
+	case theirs:
+		g.withheld[rel] = why
+	case !namedByContent(rel):
+		return false, s.Checks.report(rel, why)
+	}
+	return why == nil, nil
+}
+
+// audit scrubs some pages, and reports the withheld files.
+func (s *Ship) audit() error {
+	g := &s.guard
+	select {
+	case d := <-g.found:
+		if _, theirs := s.have[d.rel]; theirs {
+			g.withheld[d.rel] = d.why
+		}
+	default:
+	}
+	for rel, why := range g.withheld {
+		_ = s.Checks.report(rel, why) // the stream goes on
+	}
+	if time.Since(g.scrubbed) < scrubInterval {
+		return nil
+	}
+	g.scrubbed = time.Now()
+	for rel, t := range s.tails {
+		if t.database == nil {
+			continue
+		}
+		if err := t.sums.scrub(t); err != nil {
+			return s.Checks.report(rel, err)
+		}
+	}
+	return nil
+}

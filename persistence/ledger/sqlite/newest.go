@@ -1,0 +1,39 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"io/fs"
+	"net/url"
+	"os"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Newest tells two copies of a ledger apart, and changes nothing. It returns how many rows the
+// ledger at path has numbered, and the last event of its newest pack, or of the pack that ends at
+// row if that is not 0. Both are zero for a missing file, and for a format without packs.
+func Newest(ctx context.Context, path string, row uint64) (rows uint64, event entropy.LedgerEntry, err error) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return 0, event, nil
+	}
+	db, err := sql.Open("sqlite3", dsn(path, url.Values{"mode": {"ro"}}))
+	if err != nil {
+		return 0, event, err
+	}
+	defer db.Close() //nolint:errcheck // it was only read
+	var format int
+	if err := db.QueryRowContext(ctx, "PRAGMA user_version").Scan(&format); err != nil || format < packsFrom {
+		return 0, event, err
+	}
+	if err := db.QueryRowContext(ctx, "SELECT "+nextRow+" - 1").Scan(&rows); err != nil {
+		return 0, event, err
+	}
+	const query = "SELECT heads, bodies FROM pack WHERE row = coalesce(nullif(?, 0), (SELECT max(row) FROM pack))"
+	err = eachPack(ctx, db, query, []any{int64(row)}, func(pack []stored) bool {
+		event = pack[len(pack)-1].entry()
+		return false
+	})
+	return rows, event, err
+}
