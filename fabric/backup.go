@@ -11,7 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/persistence/backup"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
 // BackupConfig says where the control plane backs itself up to, and how often. The zero
@@ -60,6 +62,7 @@ const BackupFile = "backup.json"
 var notBackedUp = []string{
 	busDir, BackupFile, retention.DiskFile, retention.JumpFile, SupersededFile, URLFile,
 	followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus,
+	plane.ProbeFile, replica.KeptFolder, LedgerFile + ledgerdb.BadMark,
 	"lock", "lost+found", "worker/" + workerState,
 	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock",
 	orders.SpoolDir + "/lock", retention.ReserveFile,

@@ -226,7 +226,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 			return nil, err
 		}
 	}
-	for _, step := range []func() error{c.openGossip, c.openApprovals, c.openServer} {
+	for _, step := range []func() error{c.openGossip, c.openApprovals, c.recordKeys, c.openServer} {
 		if err = step(); err != nil {
 			return nil, err
 		}

@@ -16,13 +16,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/fabric/internal/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
 // RunControl runs the control plane of a data directory until ctx ends. If the directory is
@@ -34,7 +37,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	if paired, err := IsPaired(cfg.DataDir); err != nil {
 		return err
 	} else if !paired && !cfg.AllowStandby {
-		return h.run(ctx, cfg)
+		return h.run(ctx, cfg, func() {})
 	}
 	secure, err := cfg.servesTLS()
 	if err = cmp.Or(cfg.validate(), err); err != nil {
@@ -51,7 +54,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	}
 	defer h.dir.Close()
 	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
-		LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
+		Data: cfg.replica(), LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
 	if err = cmp.Or(err, note.Remove(cfg.DataDir, promoteFile)); err != nil {
 		return err
 	}
@@ -108,12 +111,12 @@ type pairHost struct {
 	api     net.Listener                    // for the control plane that is being opened
 }
 
-func (h *pairHost) run(ctx context.Context, cfg ControlConfig) error {
+func (h *pairHost) run(ctx context.Context, cfg ControlConfig, opened func()) error {
 	c, err := OpenControl(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	if h.opened != nil {
+	if opened(); h.opened != nil {
 		h.opened(c)
 	}
 	return c.Run(ctx)
@@ -129,11 +132,11 @@ func (h *pairHost) barrier(ctx context.Context) error {
 }
 
 // Serve implements [plane.Host].
-func (h *pairHost) Serve(ctx context.Context, api net.Listener) error {
+func (h *pairHost) Serve(ctx context.Context, api net.Listener, opened func()) error {
 	cfg := h.cfg
 	cfg.pair, h.api = h, api
 	defer h.journal.Store(nil)
-	err := h.run(ctx, cfg)
+	err := h.run(ctx, cfg, opened)
 	if seen, _ := readSuperseded(cfg.DataDir); entropy.ErrorCode(err) == entropy.CodeConflict && seen.Epoch > 0 {
 		return supersededError{err}
 	}
@@ -153,36 +156,45 @@ func (h *pairHost) Position() string {
 	return ""
 }
 
-// Covers implements [plane.Host].
-func (h *pairHost) Covers(ctx context.Context, theirs string) (position string, covers bool, err error) {
-	r, err := journal.OpenReader(ctx, h.dir.Join(JournalFile))
-	if err != nil {
-		return "", false, err
+// Health implements [plane.Host].
+func (h *pairHost) Health() error {
+	j := h.journal.Load()
+	if j == nil {
+		return nil
 	}
-	defer func() { err = errors.Join(err, r.Close()) }()
-	page, err := r.Events(ctx, entropy.EventFilter{Latest: true})
-	if err != nil || theirs == "" {
-		return page.Next.String(), true, err
+	if j.ReadOnly() {
+		return errors.New("its disk is full")
 	}
-	pos, err := entropy.ParsePosition(theirs)
-	return page.Next.String(), r.Contains(pos) || entropy.Generation(pos.Epoch) < entropy.Generation(r.Epoch()), err
+	if _, err := os.Stat(h.dir.Join(LedgerFile + ledgerdb.BadMark)); err == nil {
+		return errors.New(LedgerFile + " is damaged")
+	}
+	return cmp.Or(j.Err(), j.Damage())
+}
+
+// Settings implements [plane.Host].
+func (h *pairHost) Settings() replica.Settings { return h.cfg.sharedSettings() }
+
+// replica returns the data directory as replication examines it.
+func (c ControlConfig) replica() replica.Dir {
+	path, _ := filepath.Abs(c.DataDir) // the directory could not be locked after an error
+	return replica.Dir{Path: path, LedgerKeep: cmp.Or(c.Ledger.Keep, analysis.LedgerKeep), LostInStore: retention.LostFiles}
 }
 
 // replacedBus is where a plane that stops serving keeps its embedded bus's files.
 const replacedBus = busDir + ".replaced"
 
 // Demote implements [plane.Host].
-func (h *pairHost) Demote(ctx context.Context) error {
+func (h *pairHost) Demote(ctx context.Context, r plane.Record) error {
 	dir := h.cfg.DataDir
-	if state, err := backup.ReadState(dir); state != nil || err != nil {
-		return err
+	if _, err := os.Stat(h.dir.Join(persistence.LockFile)); err != nil { // do not fill the mount point of a lost disk
+		return fmt.Errorf("the data directory is gone; restart on a working disk: %w", err)
 	}
-	if _, err := os.Stat(h.dir.Join(JournalFile)); errors.Is(err, os.ErrNotExist) {
-		return nil // it has yet to get its first copy
+	if state, err := backup.ReadState(dir); state != nil && err == nil {
+		return nil
 	}
-	position, _, err := h.Covers(ctx, "")
-	if err != nil {
-		return err
+	var position string
+	if history, err := h.cfg.replica().History(ctx); err == nil || r.N > 0 { // otherwise it has yet to get its first copy
+		position = replica.Position(history).String()
 	}
 	// Requests in the embedded bus must not run when this plane serves again, perhaps months later.
 	if _, err := os.Stat(h.dir.Join(busDir)); err == nil {
@@ -191,7 +203,7 @@ func (h *pairHost) Demote(ctx context.Context) error {
 		}
 	}
 	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), note.Remove(dir, SupersededFile),
-		note.Remove(dir, URLFile), note.Remove(dir, followedFile)); err != nil {
+		note.Remove(dir, URLFile), note.Remove(dir, followedFile), note.Remove(dir, LedgerFile+ledgerdb.BadMark)); err != nil {
 		return err
 	}
 	return backup.Demote(ctx, dir, position)
@@ -201,7 +213,7 @@ func (h *pairHost) Demote(ctx context.Context) error {
 func (h *pairHost) TakeOver(ctx context.Context, r plane.Record) error {
 	_, err := takeOver(ctx, h.cfg.DataDir, r)
 	if err == nil {
-		h.cfg.Logger.Warn("this control plane has taken over", "from", r.Address, "forced", r.Role == failover.Left)
+		h.cfg.Logger.Warn("this control plane has taken over", "from", r.Address, "cause", cmp.Or(r.Cause, causePromoted))
 	}
 	return err
 }
@@ -212,7 +224,7 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 	if _, err := backup.Settle(dir); err != nil {
 		return pos, err
 	}
-	if err := journal.ForgetHeard(path); err != nil {
+	if err := errors.Join(journal.ForgetHeard(path), noteFailover(dir, r.Address, cmp.Or(r.Cause, causePromoted))); err != nil {
 		return pos, err
 	}
 	if pos, err = journal.Promote(ctx, path); err != nil || r.Role != failover.Left {
@@ -233,6 +245,7 @@ func promotePair(ctx context.Context, dir string) (pos entropy.Position, err err
 		return pos, err
 	}
 	r.State = r.Force(time.Now().UnixMilli())
+	r.Cause, r.Base = "", failover.History{}
 	r.Takeover = true // also of a plane that was alone: a client may have seen a newer history
 	if err := r.Write(dir); err != nil {
 		return pos, err
@@ -252,12 +265,12 @@ func (h *pairHost) obeyPromote(ctx context.Context) {
 		if err == nil {
 			err = h.plane.Force(ctx)
 		}
-		var position string
+		var history failover.History
 		if err == nil {
-			position, _, err = h.Covers(ctx, "")
+			history, err = h.cfg.replica().History(ctx)
 		}
-		if pos, _ := entropy.ParsePosition(position); err == nil { // Covers has formatted it
-			err = note.Write(dir, promotedFile, pos)
+		if err == nil {
+			err = note.Write(dir, promotedFile, replica.Position(history))
 		}
 		if err != nil {
 			h.cfg.Logger.Error("the promotion failed", "error", err)

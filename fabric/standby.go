@@ -10,31 +10,18 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
-
-// ship sends a standby what it lacks, and then each change, until ctx ends.
-func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush func() error) error {
-	s := &backup.Ship{Dir: c.cfg.DataDir, Journal: JournalFile, Without: notBackedUp, Flush: flush,
-		Position: func() string { return c.position().String() }}
-	if err := json.NewDecoder(have).Decode(&s.Have); err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "the standby's file list is not valid: %v", err)
-	}
-	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))
-	c.follower.count(1)
-	defer c.follower.count(-1)
-	err := s.To(ctx, w)
-	c.cfg.Logger.Warn("the standby is gone", "error", err)
-	return err
-}
 
 // standbySilence is how long a standby hears nothing before it connects anew.
 const standbySilence = time.Minute
@@ -43,7 +30,28 @@ const standbySilence = time.Minute
 // to, until ctx ends. Told is called with how far the copy is, and with why it is not
 // getting any further; err is nil with a commit. [Promote] has the copy take over:
 // RunStandby then returns [ErrPromoted], and its caller opens a control plane on the directory.
-func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) (err error) {
+func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) error {
+	return (&standby{client: client, data: ControlConfig{DataDir: dir}.replica(), told: told}).run(ctx)
+}
+
+// RunStandbyWith is [RunStandby] for a standby that would take over with cfg. The status of the
+// control plane that it follows names the settings that differ.
+func RunStandbyWith(ctx context.Context, client *entropy.Client, cfg ControlConfig, told func(c backup.Commit, err error)) error {
+	return (&standby{client: client, data: cfg.replica(), told: told, settings: cfg.withDefaults().sharedSettings}).run(ctx)
+}
+
+// standby is an asynchronous standby.
+type standby struct {
+	client   *entropy.Client
+	data     replica.Dir
+	told     func(backup.Commit, error)
+	settings func() replica.Settings // nil: they are unknown
+	damaged  map[string]bool         // files to get again
+}
+
+func (s *standby) run(ctx context.Context) (err error) {
+	dir := s.data.Path
+	s.damaged = make(map[string]bool)
 	d, err := openStandby(dir)
 	if err != nil {
 		return err
@@ -59,7 +67,7 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 			stop(ErrPromoted)
 		}
 	}()
-	if err := keepFollowing(following, client, dir, told); !errors.Is(context.Cause(following), ErrPromoted) {
+	if err := s.keepFollowing(following); !errors.Is(context.Cause(following), ErrPromoted) {
 		return err
 	}
 	pos, err := promoteLocked(ctx, dir)
@@ -100,9 +108,9 @@ func checkStandby(dir string) error {
 }
 
 // keepFollowing connects again and again, until ctx ends or that cannot help.
-func keepFollowing(ctx context.Context, client *entropy.Client, dir string, told func(backup.Commit, error)) error {
+func (s *standby) keepFollowing(ctx context.Context) error {
 	for {
-		err := follow(ctx, client, dir, told)
+		err := s.follow(ctx)
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it was told to end
 		}
@@ -110,7 +118,10 @@ func keepFollowing(ctx context.Context, client *entropy.Client, dir string, told
 			code == entropy.CodeNotFound || code == entropy.CodeInvalid || code == entropy.CodeDiskFull {
 			return err
 		}
-		told(backup.Commit{}, err)
+		if errors.Is(err, errNews) {
+			continue
+		}
+		s.told(backup.Commit{}, err)
 		select {
 		case <-time.After(2 * time.Second):
 		case <-ctx.Done():
@@ -119,12 +130,44 @@ func keepFollowing(ctx context.Context, client *entropy.Client, dir string, told
 	}
 }
 
-// follow connects once.
-func follow(ctx context.Context, client *entropy.Client, dir string, told func(backup.Commit, error)) error {
-	have, err := backup.Stamps(dir)
-	if err != nil {
-		return err
+// errNews ends a stream, so that the next request tells the control plane of a change.
+var errNews = errors.New("the standby's settings or kept copies have changed")
+
+// describe returns the settings and the kept copies.
+func (s *standby) describe() standbyCopy {
+	mine := standbyCopy{Kept: s.data.Kept()}
+	if s.settings != nil {
+		mine.Settings = s.settings()
 	}
+	return mine
+}
+
+// receiver returns the receiver of a stream that was requested with have and mine.
+func (s *standby) receiver(ctx context.Context, have []backup.Stamp, mine standbyCopy, stored chan struct{}) *backup.Receiver {
+	first := true
+	return &backup.Receiver{Dir: s.data.Path, Have: have, Pages: mine.Pages,
+		Checks: s.data.Checks(func(rel string, _ error) { s.damaged[rel] = true }),
+		Accept: func(c backup.Commit) (err error) {
+			if first && c.Note == keepNote {
+				_, err = s.data.Keep(ctx)
+			}
+			first = false
+			return err
+		},
+		Stored: func(c backup.Commit) error {
+			clear(s.damaged)
+			s.told(c, nil)
+			if now := s.describe(); now.Settings != mine.Settings || !slices.Equal(now.Kept, mine.Kept) {
+				return errNews
+			}
+			retry.Wake(stored)
+			return nil
+		}}
+}
+
+// follow connects once.
+func (s *standby) follow(ctx context.Context) error {
+	client, dir, mine := s.client, s.data.Path, s.describe()
 	cluster, err := sameCluster(ctx, client, dir)
 	if err != nil {
 		return err
@@ -134,18 +177,25 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 		return err
 	}
 	if state != nil && state.Whole { // a control plane that came back from an older snapshot must not overwrite this copy
-		pos, _ := entropy.ParsePosition(state.Position) // an invalid one is the zero position
-		client.Saw(pos)
+		noted := replica.HistoryAt(state.Position)
+		client.Saw(replica.Position(noted))
+		read, _ := s.data.History(ctx) // following repairs a damaged copy
+		mine.History = cmp.Or(read, noted)
 	}
-	list, err := json.Marshal(append([]backup.Stamp{}, have...))
-	if err != nil {
+	var have []backup.Stamp
+	if have, mine.Pages, err = s.data.Holdings(s.damaged); err != nil {
+		return err
+	}
+	var request bytes.Buffer
+	out := json.NewEncoder(&request)
+	if err := errors.Join(out.Encode(append([]backup.Stamp{}, have...)), out.Encode(mine)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(standbySilence, func() { cancel(fmt.Errorf("no data received for %s", standbySilence)) })
 	defer silence.Stop()
-	stream, err := client.Standby(ctx, bytes.NewReader(list))
+	stream, err := client.Standby(ctx, bytes.NewReader(request.Bytes()))
 	if err != nil {
 		return err
 	}
@@ -155,10 +205,7 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	}
 	stored := make(chan struct{}, 1)
 	go reportStandby(ctx, client, stored)
-	err = backup.Receive(ctx, dir, idleReader{stream, silence}, func(c backup.Commit) {
-		retry.Wake(stored)
-		told(c, nil)
-	})
+	err = s.receiver(ctx, have, mine, stored).From(ctx, idleReader{stream, silence})
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}

@@ -65,6 +65,7 @@ func (c *Control) baseStatus(ctx context.Context) (entropy.Status, error) {
 	st, err := c.system.Status(ctx)
 	alarms.Add(&st, c.analysis.ClickHouseAlarms()...)
 	alarms.Add(&st, c.restoreAlarms()...)
+	alarms.Add(&st, c.keptAlarms()...)
 	return st, err
 }
 

@@ -11,6 +11,8 @@ type FailoverStatus struct {
 	// entropy promote.
 	Ready   bool       `json:"ready"`
 	Problem string     `json:"problem,omitempty"` // why it is not ready, naming the host
+	Reason  string     `json:"reason,omitempty"`  // the part that Problem is about: primary, standby, witness, settings or workers
+	Warning string     `json:"warning,omitempty"` // a weakness that does not prevent a failover
 	SeenAt  *time.Time `json:"seen_at,omitempty"` // when the standby last stored a round
 }
 

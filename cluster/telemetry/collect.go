@@ -27,7 +27,7 @@ type statusCollector struct {
 
 	backupVerified, backupScrubbed, backupInterval, backupFailed, backupDamaged *prometheus.Desc
 
-	standby, failoverReady *prometheus.Desc
+	standby, failoverReady, failoverProblem *prometheus.Desc
 }
 
 func newStatusCollector(source StatusSource, timeout time.Duration) *statusCollector {
@@ -49,15 +49,16 @@ func newStatusCollector(source StatusSource, timeout time.Duration) *statusColle
 		backupFailed:   describe("entropy_backup_failed", "1 if the last backup failed."),
 		backupDamaged:  describe("entropy_backup_damaged", "1 if stored backups are damaged or could not be checked."),
 
-		standby:       describe("entropy_standby_configured", "1 if the control plane has a standby."),
-		failoverReady: describe("entropy_failover_ready", "1 if a failover to the standby would work now."),
+		standby:         describe("entropy_standby_configured", "1 if the control plane has a standby."),
+		failoverReady:   describe("entropy_failover_ready", "1 if a failover to the standby would work now."),
+		failoverProblem: describe("entropy_failover_problem", "1 for the part that prevents a failover.", "reason"),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c *statusCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.jobs, c.workers, c.seq, c.epoch, c.started, c.readOnly, c.alarms, c.counters, c.failures,
-		c.backupVerified, c.backupScrubbed, c.backupInterval, c.backupFailed, c.backupDamaged, c.standby, c.failoverReady} {
+		c.backupVerified, c.backupScrubbed, c.backupInterval, c.backupFailed, c.backupDamaged, c.standby, c.failoverReady, c.failoverProblem} {
 		ch <- d
 	}
 }
@@ -100,6 +101,9 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.backupDamaged, map[bool]float64{true: 1}[b.Damage != ""])
 	gauge(c.standby, map[bool]float64{true: 1}[st.Failover != nil])
 	gauge(c.failoverReady, map[bool]float64{true: 1}[st.Failover != nil && st.Failover.Ready])
+	if st.Failover != nil && !st.Failover.Ready {
+		gauge(c.failoverProblem, 1, st.Failover.Reason)
+	}
 	kinds := slices.Sorted(maps.Keys(st.Counters))
 	for _, kind := range kinds[:min(len(kinds), maxKinds)] {
 		ch <- prometheus.MustNewConstMetric(c.counters, prometheus.CounterValue, st.Counters[kind], kind)

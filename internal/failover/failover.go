@@ -99,6 +99,15 @@ func (s State) StepOut() State {
 	return s
 }
 
+// Replace lets a standby take over from an unhealthy primary, which may be unable to record that
+// it steps out. That is safe without a witness, because the primary then cannot go on alone.
+func (s State) Replace() State {
+	if s.Role == Standby && s.Witness == "" {
+		return s.alone()
+	}
+	return s
+}
+
 // Force returns the state after a forced promotion. Without a witness, the partner of a paired
 // plane cannot have gone on alone by itself, so the pair lasts. If both are forced, the later
 // promotion wins.

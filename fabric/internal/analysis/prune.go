@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	ledgerKeep       = 90 * 24 * time.Hour
+	// LedgerKeep is how long the ledger keeps events by default.
+	LedgerKeep       = 90 * 24 * time.Hour
 	ledgerKeepCounts = 400 * 24 * time.Hour
 	pruneEvery       = time.Hour
 )
@@ -55,7 +56,7 @@ func (e *Engine) PruneLedger(ctx context.Context, now time.Time) {
 		}
 		return now.Add(-keep)
 	}
-	r.Events, r.Counts = before(e.conf.Keep, ledgerKeep), before(e.conf.KeepCounts, ledgerKeepCounts)
+	r.Events, r.Counts = before(e.conf.Keep, LedgerKeep), before(e.conf.KeepCounts, ledgerKeepCounts)
 	if e.mirror != nil {
 		r.Mirrors = []string{clickhouse.MirrorName}
 	}

@@ -3,25 +3,17 @@ package link
 import (
 	"context"
 	"crypto/ed25519"
-	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
 	"reflect"
 	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
-
-// WitnessFile is the witness's record in a worker's data directory.
-const WitnessFile = "witness.json"
 
 // witnessSilence is how long a witness waits for a plane before it connects again.
 const witnessSilence = 5 * time.Second
@@ -32,31 +24,20 @@ type Witness struct {
 	log        *slog.Logger
 	changed    chan struct{}
 
-	mu     sync.Mutex
-	record witnessRecord
+	saving sync.Mutex // held while the record is written; mu is not, because the disk may hang
+
+	mu      sync.Mutex
+	record  witnessRecord
+	unsaved bool      // the order or a mark is newer than the file
+	saved   time.Time // the last successful write
+	failed  error     // of the last write
 }
 
-type witnessRecord struct {
-	ID     string                    `json:"id"`
-	Order  *entropy.WitnessOrder     `json:"order,omitempty"`
-	Grants map[string]failover.Grant `json:"grants"` // by pair
-}
-
-// OpenWitness reads a worker's record. A damaged one counts as a new witness, which no
-// existing pairing accepts.
+// OpenWitness reads a worker's record.
 func OpenWitness(path, name string, log *slog.Logger) (*Witness, error) {
-	w := &Witness{path: path, name: name, log: log, changed: make(chan struct{}, 1)}
-	b, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	if err != nil || json.Unmarshal(b, &w.record) != nil || w.record.ID == "" || w.record.Grants == nil {
-		w.record = witnessRecord{ID: rand.Text(), Grants: make(map[string]failover.Grant)}
-	}
-	return w, nil
+	record, err := readWitnessRecord(path)
+	return &Witness{path: path, name: name, log: log, changed: make(chan struct{}, 1), record: record}, err
 }
-
-func (w *Witness) save() error { return atomicfile.WriteJSON(w.path, w.record, 0o600) }
 
 // Order takes the order in a heartbeat's reply; nil if the worker is not the witness.
 func (w *Witness) Order(o *entropy.WitnessOrder) {
@@ -66,12 +47,7 @@ func (w *Witness) Order(o *entropy.WitnessOrder) {
 	if reflect.DeepEqual(old, o) || o != nil && len(o.Key) != ed25519.SeedSize {
 		return
 	}
-	w.record.Order = o
-	if err := w.save(); err != nil {
-		w.record.Order = old
-		w.log.Warn("this worker cannot be the witness for failover", "error", err)
-		return
-	}
+	w.record.Order, w.unsaved = o, true
 	w.log.Info("this worker's role in failover has changed", "witness", o != nil)
 	retry.Wake(w.changed)
 }
@@ -80,8 +56,11 @@ func (w *Witness) Order(o *entropy.WitnessOrder) {
 func (w *Witness) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.mu.Lock()
-		o := w.record.Order
+		o, unsaved := w.record.Order, w.unsaved
 		w.mu.Unlock()
+		if o != nil || unsaved {
+			_ = w.save(nil) // the planes learn of an error from problem
+		}
 		w.serve(ctx, o)
 	}
 }
@@ -91,6 +70,9 @@ func (w *Witness) serve(ctx context.Context, o *entropy.WitnessOrder) {
 	defer all.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	if o != nil {
+		all.Go(func() { w.keepSaved(ctx) })
+	}
 	for i := 0; o != nil && i < len(o.Planes); i++ {
 		all.Go(func() {
 			for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = time.Second / 2 {
@@ -106,7 +88,21 @@ func (w *Witness) serve(ctx context.Context, o *entropy.WitnessOrder) {
 
 // WitnessHello is the first message of a witness.
 type WitnessHello struct {
-	Witness string `json:"witness"` // the worker's name
+	Witness string `json:"witness"`        // the worker's name
+	Boot    string `json:"boot,omitempty"` // the boot ID of the sender's host
+}
+
+// Question is what a plane sends to the witness, again and again.
+type Question struct {
+	failover.Claim
+	Acked failover.Mark `json:"acked,omitzero"` // both planes have this
+}
+
+// Answer is the witness's reply to a [Question].
+type Answer struct {
+	failover.Grant
+	Acked   failover.Mark `json:"acked,omitzero"`    // the highest that it was told
+	Problem string        `json:"problem,omitempty"` // why it could not record a decision now
 }
 
 func (w *Witness) answer(ctx context.Context, o *entropy.WitnessOrder, address string) error {
@@ -115,37 +111,43 @@ func (w *Witness) answer(ctx context.Context, o *entropy.WitnessOrder, address s
 		return err
 	}
 	defer c.Close()
-	for err = c.Send(WitnessHello{w.name}); err == nil; {
-		var claim failover.Claim
-		var grant failover.Grant
+	boot, _ := boottime.BootID() // it only serves a warning
+	for err = c.Send(WitnessHello{w.name, boot}); err == nil; {
+		var q Question
 		c.Within(witnessSilence)
-		if err = c.Receive(&claim); err == nil {
-			grant, err = w.decide(string(o.PlaneKey), claim)
-		}
-		if err == nil {
-			err = c.Send(grant)
+		if err = c.Receive(&q); err == nil {
+			err = c.Send(w.decide(hex.EncodeToString(o.PlaneKey), q))
 		}
 	}
 	return err
 }
 
-// decide returns the record for a pair after a claim, once it is on disk.
-func (w *Witness) decide(planeKey string, c failover.Claim) (failover.Grant, error) {
+// decide answers a question of a pair. It returns a grant only once that is on disk.
+func (w *Witness) decide(pair string, q Question) Answer {
+	a := w.recall(pair, q.Acked)
+	if a.Decide(q.Claim) == a.Grant {
+		return a
+	}
+	var next failover.Grant
+	if w.save(func(grants map[string]failover.Grant) {
+		next = grants[pair] // the other plane may have come first
+		next.Witness = a.Witness
+		next = next.Decide(q.Claim)
+		grants[pair] = next
+	}) == nil {
+		w.log.Warn("the witness lets a control plane continue alone", "pairing", next.N, "plane", next.Plane)
+	}
+	return w.recall(pair, q.Acked)
+}
+
+// recall raises a pair's mark, and returns its record.
+func (w *Witness) recall(pair string, acked failover.Mark) Answer {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	pair := hex.EncodeToString([]byte(planeKey))
-	old := w.record.Grants[pair]
-	old.Witness = w.record.ID
-	next := old.Decide(c)
-	if next == old {
-		return old, nil
+	if w.record.Acked[pair].Lacks(acked) {
+		w.record.Acked[pair], w.unsaved = acked, true
 	}
-	w.record.Grants[pair] = next
-	if err := w.save(); err != nil {
-		w.record.Grants[pair] = old // nobody has been told
-		w.log.Error("the witness cannot record its decision", "error", err)
-		return old, err
-	}
-	w.log.Warn("the witness lets a control plane continue alone", "pairing", next.N, "plane", next.Plane)
-	return next, nil
+	a := Answer{w.record.Grants[pair], w.record.Acked[pair], w.problem()}
+	a.Witness = w.record.ID
+	return a
 }

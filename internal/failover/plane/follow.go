@@ -3,13 +3,16 @@
 package plane
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"maps"
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -21,20 +24,25 @@ func (p *Plane) follow(ctx context.Context, t *term) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(t.ctx, stop)()
-	for pause := time.Duration(0); retry.Sleep(following, pause) == nil; {
-		pause = pollInterval
-		err := p.receive(following)
-		if following.Err() != nil || err == nil {
-			continue
+	for pause, position := time.Duration(0), (*string)(nil); retry.Sleep(following, pause) == nil; {
+		var err error
+		var streamed bool
+		if position == nil {
+			position, err = p.inspect(following)
 		}
-		if isLinkError(err) {
-			p.update(func() { p.trouble = "" })
-			continue
+		if err == nil {
+			streamed, err = p.receive(following, *position)
 		}
-		// Its disk has failed. The primary must go on, and this plane must not take over.
-		p.update(func() { p.trouble, p.broken = "cannot store the copy: "+err.Error(), true })
-		p.stepOut(following)
-		pause = 5 * time.Second
+		if pause = pollInterval; streamed {
+			position = nil
+		}
+		if err != nil && following.Err() == nil {
+			// Its disk has failed. The primary must go on, and this plane must not take over.
+			p.update(func() { p.broken = true })
+			p.fail(fmt.Errorf("it cannot store its copy: %w", err))
+			p.leave(following)
+			pause = 5 * time.Second
+		}
 	}
 	p.mu.Lock()
 	primaryRuns := time.Since(p.heard) < overdueAfter
@@ -44,12 +52,37 @@ func (p *Plane) follow(ctx context.Context, t *term) {
 	}
 }
 
-// leave lets the primary go on at once when this standby is stopped. It stays the standby if
-// the primary does not answer: both may be shutting down, and this one may start first.
+// inspect makes the directory a standby's, and reads its history. It returns the copy's position,
+// which is "" if there is no copy.
+func (p *Plane) inspect(ctx context.Context) (*string, error) {
+	if err := p.host.Demote(ctx, p.snapshot()); err != nil {
+		return nil, err
+	}
+	state, err := backup.Recover(p.cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if state == nil || !state.Whole {
+		p.update(func() { p.history = failover.History{} })
+		return new(""), nil
+	}
+	switch err := p.readHistory(ctx); {
+	case ctx.Err() != nil:
+	case err != nil: // following repairs it
+		p.fail(err)
+		p.leave(ctx)
+	default:
+		p.update(func() { p.broken = p.broken && len(p.health.damaged) > 0 })
+	}
+	return &state.Position, nil
+}
+
+// leave lets the primary go on at once when this standby is stopped or unhealthy. It stays the
+// standby unless the primary is well: this plane may be the first to return.
 func (p *Plane) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if c, theirs, err := p.greet(ctx, p.hello()); err == nil && c.Close() == nil && !theirs.Stopping {
+	if c, theirs, err := p.greet(ctx, p.hello()); err == nil && c.Close() == nil && !theirs.Stopping && theirs.Unhealthy == "" {
 		p.stepOut(ctx)
 	}
 }
@@ -67,46 +100,51 @@ func (p *Plane) stepOut(ctx context.Context) {
 	}
 }
 
-// receive asks the partner for rounds, and stores them until the link ends.
-func (p *Plane) receive(ctx context.Context) error {
-	state, err := backup.Recover(p.cfg.Dir)
-	if err != nil {
-		return err
-	}
+// receive asks the partner for rounds, and stores them until the link ends. It returns only errors of this host.
+func (p *Plane) receive(ctx context.Context, position string) (streamed bool, _ error) {
 	mine := p.hello()
-	if mine.Follow = true; state != nil {
-		mine.Position = state.Position
-	}
+	mine.Follow, mine.Position = true, position
 	c, theirs, err := p.greet(ctx, mine)
-	if err != nil {
-		return errors.Join(errNotFollowing, err)
+	if p.update(func() { p.trouble = theirs.Refusal }); err != nil {
+		return false, nil //nolint:nilerr // it is the link's
 	}
 	defer c.Close()
 	if !theirs.Follow || !p.snapshot().Follows(theirs.State) {
-		p.update(func() { p.trouble = theirs.Refusal })
-		if p.mismatch(theirs) != "" {
+		if mismatch(theirs, mine) != "" {
 			p.stepOut(ctx)
 		}
-		return nil
+		return false, nil
 	}
-	p.update(func() { p.stream, p.trouble = c, "" })
-	defer p.update(func() { p.stream = nil })
+	s := p.openStream(c)
+	defer s.close()
+	if theirs.Lacks {
+		path, err := p.cfg.Data.Keep(ctx)
+		if err != nil {
+			return true, err
+		}
+		p.cfg.Logger.Error(replica.KeptText("this host", path))
+		kept := p.cfg.Data.Kept()
+		p.update(func() { p.kept = kept })
+	}
+	p.mu.Lock()
+	damaged := maps.Clone(p.health.damaged)
+	p.mu.Unlock()
 	var has holdings
-	if has.Pages, err = backup.PageSums(p.cfg.Dir); err == nil {
-		has.Files, err = backup.Stamps(p.cfg.Dir)
+	if has.Files, has.Pages, err = p.cfg.Data.Holdings(damaged); err == nil {
+		err = s.send(has)
 	}
-	if c.Within(streamTimeout); err == nil {
-		err = c.Send(has)
+	if err == nil {
+		err = p.store(ctx, s, has)
 	}
-	if err != nil {
-		return err
+	if s.failed || errors.Is(err, errNotFollowing) {
+		return true, nil
 	}
-	return p.store(ctx, c)
+	return true, err
 }
 
-func (p *Plane) store(ctx context.Context, c *link.Conn) error {
+func (p *Plane) store(ctx context.Context, s *stream, has holdings) error {
 	var theirs hello
-	r := backup.Receiver{Dir: p.cfg.Dir, Lazy: true}
+	r := backup.Receiver{Dir: p.cfg.Dir, Lazy: true, Checks: p.checks, Have: has.Files, Pages: has.Pages}
 	r.Accept = func(commit backup.Commit) error {
 		theirs = hello{}
 		if err := errors.Join(json.Unmarshal([]byte(commit.Note), &theirs), p.met(theirs)); err != nil {
@@ -117,10 +155,13 @@ func (p *Plane) store(ctx context.Context, c *link.Conn) error {
 		}
 		return nil
 	}
-	r.Stored = func(backup.Commit) error {
+	r.Stored = func(commit backup.Commit) error {
 		if err := p.change(func(r *Record) {
-			if r.State, p.broken = r.Stored(theirs.State), false; r.Role == failover.Standby {
-				r.WitnessName = theirs.Named
+			p.history = cmp.Or(theirs.History, replica.HistoryAt(commit.Position))
+			p.broken, p.health.faultAt = false, time.Time{} // the round has repaired the copy
+			clear(p.health.damaged)
+			if r.State = r.Stored(theirs.State); r.Role == failover.Standby {
+				r.WitnessName, p.replicated = theirs.Named, r.N
 			}
 			if theirs.StepOut && r.Role == failover.Standby {
 				r.State = r.StepOut()
@@ -128,12 +169,8 @@ func (p *Plane) store(ctx context.Context, c *link.Conn) error {
 		}); err != nil {
 			return err
 		}
-		c.Within(streamTimeout)
-		return c.Send(p.hello())
+		s.rounds++
+		return s.send(p.hello())
 	}
-	return r.From(ctx, patient{c, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.hear(failover.Standby)
-	}})
+	return r.From(ctx, s)
 }

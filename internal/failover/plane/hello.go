@@ -13,11 +13,12 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 )
 
 // hello is what the planes tell each other: when a link opens, with each round, and in each confirmation.
 type hello struct {
-	link.WitnessHello                // set only by a witness, which sends nothing else
+	link.WitnessHello                // a witness sends nothing else; a plane leaves out the name
 	State             failover.State `json:"state"`
 
 	Port     int           `json:"port,omitempty"`   // of the sender's API
@@ -35,6 +36,15 @@ type hello struct {
 	StepOut  bool   `json:"step_out,omitempty"` // the primary asks the standby to end the pairing
 	Stopping bool   `json:"stopping,omitempty"` // the sender's process is ending
 	Refusal  string `json:"refusal,omitempty"`  // why no rounds follow
+
+	// Release fcf6d0ad sends none of these.
+	Run       string           `json:"run,omitempty"`       // the ID of the sender's process
+	Unhealthy string           `json:"unhealthy,omitempty"` // why the sender should not lead
+	Slow      bool             `json:"slow,omitempty"`      // its disk cannot keep up with a pairing
+	History   failover.History `json:"history,omitzero"`
+	Lacks     bool             `json:"lacks,omitempty"` // in the reply to Follow: the follower must keep a copy of what it has
+	Kept      []string         `json:"kept,omitempty"`
+	Settings  replica.Settings `json:"settings,omitempty"`
 }
 
 // hello returns the plane's state and settings.
@@ -43,7 +53,9 @@ func (p *Plane) hello() hello {
 	defer p.mu.Unlock()
 	r, at := p.current(), p.listener.Addr().(*net.TCPAddr)
 	h := hello{State: r.State, Port: at.Port, Secure: p.cfg.Secure, Version: p.cfg.Version, LeaseTTL: p.cfg.LeaseTTL, Wants: p.cfg.Witness,
-		Stopping: p.stopping, Named: r.WitnessName, Reaches: r.Witness != "" && p.witnessID(r.WitnessName) == r.Witness}
+		Stopping: p.stopping, Named: r.WitnessName, Reaches: r.Witness != "" && p.witnessID(r.WitnessName) == r.Witness,
+		Run: p.run, Unhealthy: p.health.problem(), Slow: p.stalls.has(2, stallWindow), History: p.history, Kept: p.kept, Settings: p.settings}
+	h.Boot = p.boot
 	if !at.IP.IsUnspecified() {
 		h.Host = at.IP.String()
 	}
@@ -54,7 +66,10 @@ func (p *Plane) hello() hello {
 func (p *Plane) met(h hello) error {
 	return p.change(func(r *Record) {
 		if r.State = r.Hear(h.State); h.State.ID == r.Partner {
-			p.partner, r.Secure = h, h.Secure
+			if p.partner.Run != "" && p.partner.Run != h.Run && !p.partner.Stopping {
+				p.partnerCrashes.add()
+			}
+			p.partner, p.partnerAt, r.Secure = h, time.Now(), h.Secure
 		}
 	})
 }
@@ -102,7 +117,7 @@ func (p *Plane) accept(ctx context.Context, conn net.Conn) {
 	switch err = c.Receive(&theirs); {
 	case err != nil:
 	case theirs.Witness != "" && c.Is(link.WitnessKey(r.secret(), theirs.Witness)):
-		err = p.askWitness(ctx, c, theirs.Witness)
+		err = p.askWitness(ctx, c, theirs.WitnessHello)
 	case c.Is(key):
 		err = p.answer(c, theirs)
 	}
@@ -119,7 +134,7 @@ func (p *Plane) answer(c *link.Conn, theirs hello) error {
 			r.Address, r.Self = net.JoinHostPort(host, strconv.Itoa(theirs.Port)), theirs.Dialed
 		}
 	})); err != nil {
-		return err
+		return errors.Join(err, c.Send(p.hello())) // it says that this disk has failed
 	}
 	mine, t := p.hello(), p.startStream(theirs)
 	switch {
@@ -134,10 +149,13 @@ func (p *Plane) answer(c *link.Conn, theirs hello) error {
 	return c.Send(mine)
 }
 
-// mismatch says why the planes must not pair, or returns "".
-func (p *Plane) mismatch(theirs hello) string {
-	if theirs.LeaseTTL == p.cfg.LeaseTTL {
-		return ""
+// mismatch says why a follower must not pair with a leader, or returns "".
+func mismatch(leader, follower hello) string {
+	switch {
+	case leader.LeaseTTL != follower.LeaseTTL:
+		return fmt.Sprintf("the control planes have different --lease-ttl values, %s and %s", leader.LeaseTTL, follower.LeaseTTL)
+	case follower.Settings.Drops(leader.Settings, "--mtls"):
+		return "the standby lacks --mtls, so a failover would admit clients without a certificate"
 	}
-	return fmt.Sprintf("the control planes have different --lease-ttl values, %s and %s", p.cfg.LeaseTTL, theirs.LeaseTTL)
+	return ""
 }

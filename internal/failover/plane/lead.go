@@ -3,24 +3,25 @@
 package plane
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/retry"
-	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
 // lead runs the control plane until ctx or the term ends.
 func (p *Plane) lead(ctx context.Context, t *term) error {
 	t.streams.Go(func() { p.pollPartner(t.ctx) })
-	p.update(func() { t.ready = true })
+	if err := p.readHistory(t.ctx); err != nil && p.snapshot().Paired() && t.ctx.Err() == nil {
+		p.fail(err)
+	}
+	t.streams.Go(func() { p.watchHistory(t.ctx) })
+	// A plane that is alone opens first, which may replace a damaged ledger.
+	p.update(func() { t.ready = p.current().Paired() })
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(t.ctx, stop)()
@@ -34,16 +35,67 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 	if p.Barrier(serving) != nil { // the partner may have taken over while this host was down
 		return nil
 	}
+	if p.offerLead(serving, func() bool { return p.current().Paired() && p.health.problem() != "" }) { // a start would recreate lost keys
+		return nil
+	}
 	api := p.listener.API()
-	defer api.Close()
-	err := p.host.Serve(serving, api)
+	err := p.host.Serve(serving, api, func() {
+		p.sampleHistory(t.ctx)
+		p.update(func() { t.ready, t.serving = true, true })
+	})
+	api.Close()
 	switch {
 	case serving.Err() != nil:
 		return nil
 	case errors.Is(err, ErrSuperseded) && p.snapshot().Role == failover.Primary:
 		return p.change(func(r *Record) { r.State = r.StepOut() })
+	case err == nil || errors.Is(err, ErrSuperseded) || p.snapshot().Address == "":
+		return err
+	}
+	p.fail(err)
+	p.update(func() { t.ready = true })
+	replaced := p.offerLead(serving, func() bool { return true })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if replaced && (t.serving || len(p.health.damaged) > 0) { // otherwise it would fail again as the next leader
+		return nil
 	}
 	return err
+}
+
+// offerTimeout is how long an unhealthy leader waits for its partner to take over.
+const offerTimeout = 10 * time.Second
+
+// offerLead waits while a condition holds, and reports whether ctx has ended.
+func (p *Plane) offerLead(ctx context.Context, while func() bool) bool {
+	waiting, cancel := context.WithTimeout(ctx, offerTimeout)
+	defer cancel()
+	_ = p.await(waiting, func() bool { return !while() }) // ctx is checked below
+	return ctx.Err() != nil
+}
+
+// readHistory sets p.history from the databases. After an error it is unknown.
+func (p *Plane) readHistory(ctx context.Context) error {
+	h, err := p.cfg.Data.History(ctx)
+	p.update(func() { p.history = h })
+	return err
+}
+
+// watchHistory keeps a leader's history recent, until ctx ends.
+func (p *Plane) watchHistory(ctx context.Context) {
+	for retry.Sleep(ctx, time.Second) == nil && p.await(ctx, func() bool { return p.record != nil }) == nil {
+		p.sampleHistory(ctx)
+	}
+}
+
+// sampleHistory ignores errors, and a history that goes back during a pairing: the stream reports damage.
+func (p *Plane) sampleHistory(ctx context.Context) {
+	h, err := p.cfg.Data.History(ctx)
+	p.update(func() {
+		if err == nil && (!p.current().Paired() || !h.In(0).Lacks(p.history.In(0))) {
+			p.history = h
+		}
+	})
 }
 
 // ErrSuperseded marks an error of [Host.Serve]: a client has seen a newer history.
@@ -52,8 +104,14 @@ var ErrSuperseded = errors.New("superseded")
 // pollPartner exchanges hellos while there is no stream, to learn whether the partner has taken over.
 func (p *Plane) pollPartner(ctx context.Context) {
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = 2 * pollInterval {
-		if p.await(ctx, func() bool { return p.current().Address != "" && (p.stream == nil || p.overdue(overdueAfter)) }) != nil {
+		if p.await(ctx, func() bool { return p.current().Address != "" }) != nil {
 			return
+		}
+		p.mu.Lock()
+		streaming := p.stream != nil && !p.overdue(overdueAfter)
+		p.mu.Unlock()
+		if streaming {
+			continue
 		}
 		if c, _, err := p.greet(ctx, p.hello()); err == nil {
 			c.Close()
@@ -102,175 +160,7 @@ func (p *Plane) Blocked() error {
 	if !p.overdue(refuseAfter) {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot acknowledge anything: %s", p.problem()).
+	_, problem := p.problem()
+	return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot acknowledge anything: %s", cmp.Or(problem, "the standby is slow")).
 		WithHint("start the missing host; if it is gone for good, run on this control plane's host: entropy promote --old-is-dead --data %s", p.cfg.Dir)
-}
-
-// aheadSize is the size from which a file is sent ahead.
-const aheadSize = 1 << 20
-
-// SendAhead returns when the standby has a large file that is about to be renamed within the
-// data directory. Other answers do not wait for the file.
-func (p *Plane) SendAhead(from, to string) {
-	p.mu.Lock()
-	ship, paired := p.ship, p.current().Role == failover.Primary
-	p.mu.Unlock()
-	if ship == nil || !paired {
-		return
-	}
-	rel, err := filepath.Rel(p.cfg.Dir, to)
-	if info, failed := os.Stat(from); err != nil || failed != nil || info.Size() < aheadSize {
-		return
-	}
-	if sent, err := ship.Ahead(from, rel); err == nil { // otherwise a round carries it
-		p.wantRound()
-		<-sent
-	}
-}
-
-// startStream returns the term in which the partner may get rounds, or nil.
-func (p *Plane) startStream(theirs hello) *term {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	t := p.term
-	if !theirs.Follow || t == nil || !t.leads || !t.ready || t.closed || !theirs.State.Hear(p.current().State).Follows(p.current().State) {
-		return nil
-	}
-	if p.stream != nil {
-		p.stream.Close() // the partner has given it up
-	}
-	t.streams.Add(1)
-	return t
-}
-
-// holdings is what a standby has.
-type holdings struct {
-	Files []backup.Stamp    `json:"files"`
-	Pages map[string][]byte `json:"pages"`
-}
-
-// serveStream sends rounds until the link or the term ends.
-func (p *Plane) serveStream(t *term, c *link.Conn, theirs hello) (err error) {
-	defer context.AfterFunc(t.ctx, func() { c.Close() })()
-	t.shipping.Lock()
-	defer t.shipping.Unlock()
-	c.Within(streamTimeout)
-	position, refusal, err := p.admit(t.ctx, theirs)
-	mine := p.hello()
-	if mine.Follow, mine.Refusal = refusal == "" && err == nil, refusal; err != nil {
-		mine.Refusal = "it cannot read its journal: " + err.Error()
-	}
-	if err := c.Send(mine); err != nil || !mine.Follow {
-		p.update(func() { p.trouble = mine.Refusal })
-		return err
-	}
-	p.update(func() { p.stream, p.trouble = c, "" })
-	defer p.update(func() {
-		if p.stream, p.ship = nil, nil; !isLinkError(err) && err != nil {
-			p.trouble = "replication failed: " + err.Error()
-		}
-	})
-	var has holdings
-	if err := c.ReceiveLong(&has); err != nil {
-		return err
-	}
-	ship := &backup.Ship{Dir: p.cfg.Dir, Journal: p.cfg.Journal, Without: p.cfg.Without, Have: has.Files, Pages: has.Pages, Position: func() string {
-		if now := p.host.Position(); now != "" {
-			position = now
-		}
-		return position
-	}}
-	ship.Open(patient{c, nil})
-	defer ship.Close() //nolint:errcheck // it only reads
-	p.update(func() { p.ship = ship })
-	for idle := time.NewTimer(0); ; idle.Reset(pollInterval) {
-		select {
-		case <-p.wake:
-		case <-idle.C:
-		case <-t.ctx.Done():
-			return nil
-		}
-		if err := p.round(t.ctx, c, ship); err != nil {
-			return err
-		}
-	}
-}
-
-// admit returns the journal's position, and why the partner must not follow it, if so.
-func (p *Plane) admit(ctx context.Context, theirs hello) (position, refusal string, err error) {
-	position, covers, err := p.host.Covers(ctx, theirs.Position)
-	if err != nil || covers {
-		return position, p.mismatch(theirs), err
-	}
-	p.cfg.Logger.Error("this data directory is older than the partner's copy, so this control plane stops serving", "at", position, "partner_at", theirs.Position)
-	return position, "its data directory is older than this copy", p.change(func(r *Record) { r.State = r.StepOut() })
-}
-
-// pairWithin is how long a round may take for the standby to count as nearly current.
-const pairWithin = time.Second
-
-// round sends one round and waits for its confirmation.
-func (p *Plane) round(ctx context.Context, c *link.Conn, ship *backup.Ship) error {
-	began, mine := time.Now(), p.hello()
-	p.mu.Lock()
-	p.begun++
-	round := p.begun
-	mine.StepOut = p.witnessChanged()
-	p.mu.Unlock()
-	note, err := json.Marshal(mine)
-	if err == nil {
-		err = ship.Round(ctx, string(note))
-	}
-	var theirs hello
-	if c.Within(streamTimeout); err == nil {
-		err = c.Receive(&theirs)
-	}
-	if err == nil {
-		err = p.met(theirs)
-	}
-	if err != nil {
-		return err
-	}
-	var pair bool
-	p.update(func() {
-		r := p.current()
-		if r.Confirmed(theirs.State) {
-			p.confirmed = round
-		}
-		if pair = r.Role == failover.Alone && time.Since(began) < pairWithin; r.Role != failover.Primary || p.confirmed == round {
-			p.hear(r.Role)
-		}
-	})
-	if pair {
-		err = p.change(func(r *Record) {
-			if name := p.wantedWitness(); (name == "" || p.witnessID(name) != "") && theirs.State.Role == failover.Behind {
-				r.State, r.WitnessName = r.Pair(p.witnessID(name)), name
-				p.wantRound()
-			}
-		})
-	}
-	if ship.Busy() {
-		p.wantRound()
-	}
-	return err
-}
-
-// patient renews a link's deadline with each read and write.
-type patient struct {
-	*link.Conn
-	read func() // is told of each read; nil for a writer
-}
-
-func (c patient) Write(b []byte) (int, error) {
-	c.Within(streamTimeout)
-	return c.Conn.Write(b)
-}
-
-func (c patient) Read(b []byte) (int, error) {
-	c.Within(streamTimeout)
-	n, err := c.Conn.Read(b)
-	if n > 0 {
-		c.read()
-	}
-	return n, err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -28,6 +29,15 @@ type Record struct {
 	Self        string `json:"self,omitempty"`         // the address at which the partner reaches this plane
 	Secure      bool   `json:"secure,omitempty"`       // the partner's API uses TLS
 	WitnessName string `json:"witness_name,omitempty"` // the worker that is State.Witness
+
+	Cause string `json:"cause,omitempty"` // of the last takeover
+	// Base is what the plane had when it went on alone, if it was known to be current then.
+	Base     failover.History `json:"base,omitzero"`
+	Checksum uint32           `json:"checksum,omitempty"`
+}
+
+func (r Record) checksum() uint32 {
+	return link.Checksum(r.ID, r.N, r.Role, r.Partner, r.Witness, r.Secret)
 }
 
 func (r Record) secret() []byte {
@@ -48,7 +58,7 @@ func ReadRecord(dir string) (*Record, error) {
 		return nil, err
 	}
 	r := new(Record)
-	if json.Unmarshal(b, r) != nil || r.ID == "" || r.Role == "" || len(r.secret()) != secretBytes {
+	if json.Unmarshal(b, r) != nil || r.ID == "" || r.Role == "" || len(r.secret()) != secretBytes || r.Checksum != 0 && r.Checksum != r.checksum() {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is damaged, so this control plane's role in its pair is unknown", path).
 			WithHint("let the other control plane take over, and run entropy standby --sync here with a new --data directory")
 	}
@@ -57,6 +67,7 @@ func ReadRecord(dir string) (*Record, error) {
 
 // Write replaces the record in a data directory, durably.
 func (r Record) Write(dir string) error {
+	r.Checksum = r.checksum()
 	b, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err

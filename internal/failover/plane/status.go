@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -20,21 +21,69 @@ func (p *Plane) Status() *entropy.FailoverStatus {
 	if r.ID == "" {
 		return nil
 	}
-	s := &entropy.FailoverStatus{Synchronous: true, Standby: r.Address, Witness: p.wantedWitness(), Problem: p.problem()}
+	s := &entropy.FailoverStatus{Synchronous: true, Standby: r.Address, Witness: p.wantedWitness(), Warning: p.warning()}
+	s.Reason, s.Problem = p.problem()
 	if s.Ready = s.Problem == ""; !p.heard.IsZero() {
 		s.SeenAt = new(p.heard.UTC())
 	}
 	return s
 }
 
-// problem says what prevents a failover, or returns "".
-func (p *Plane) problem() string {
-	r := p.current()
-	if !r.Leads() {
-		return p.followerProblem(r)
+// Kept returns the copies that the partner has kept; see [replica.Dir.Keep].
+func (p *Plane) Kept() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.partner.Kept
+}
+
+// warning names a weakness that does not prevent a failover.
+func (p *Plane) warning() string {
+	name := p.wantedWitness()
+	if boot := p.witnesses[name].boot; boot != "" && (boot == p.boot || boot == p.partner.Boot) {
+		return "the witness " + name + " shares its host with a control plane, so losing that host stops the pair; choose a worker on a third host"
+	}
+	return ""
+}
+
+// problem says which part prevents a failover, and how; "" if none does.
+func (p *Plane) problem() (reason, text string) {
+	r, own := p.current(), p.health.problem()
+	switch {
+	case !r.Leads() && own != "":
+		return replica.ReasonStandby, "this standby is unhealthy: " + own
+	case !r.Leads():
+		return replica.ReasonStandby, p.followerProblem(r)
+	case own != "" && p.partnerProblem() != "":
+		return replica.ReasonPrimary, replica.UnhealthyText(own + "; so is the standby: " + p.partnerProblem())
+	case own != "":
+		return replica.ReasonPrimary, replica.UnhealthyText(own)
+	}
+	if text = p.standbyProblem(r); text != "" {
+		return replica.ReasonStandby, text
 	}
 	name := p.wantedWitness()
-	standby, witness := "the standby at "+r.Address, "the witness "+name
+	standby, witness, seen := "the standby at "+r.Address, "the witness "+name, p.witnesses[name]
+	switch differ := p.settings.Differences(p.partner.Settings); {
+	case seen.problem != "" && time.Since(seen.at) < witnessFresh:
+		return replica.ReasonWitness, witness + " cannot write to its data directory: " + seen.problem
+	case name != "" && p.witnessID(name) == "":
+		return replica.ReasonWitness, witness + " does not answer; it must be a running worker that can reach both control planes"
+	case r.Role == failover.Alone || p.partner.State.Role != failover.Standby || p.witnessChanged():
+		return replica.ReasonStandby, standby + " is catching up"
+	case name != "" && !p.partner.Reaches:
+		return replica.ReasonWitness, witness + " cannot reach " + standby
+	case p.partner.Version != p.cfg.Version:
+		return replica.ReasonSettings, fmt.Sprintf("%s runs version %s, and this control plane %s; an older one may be unable to open the journal",
+			standby, p.partner.Version, p.cfg.Version)
+	case differ != "":
+		return replica.ReasonSettings, replica.SettingsText(standby, differ)
+	}
+	return "", ""
+}
+
+// standbyProblem says why a leader's partner does not follow it, or returns "".
+func (p *Plane) standbyProblem(r Record) string {
+	standby := "the standby at " + r.Address
 	switch {
 	case r.Role == failover.Left:
 		return "this control plane was promoted by force and has no standby; start one with entropy standby --sync and a new --data directory"
@@ -45,18 +94,14 @@ func (p *Plane) problem() string {
 			"; if that host has a new disk, run entropy standby --sync there with a new --data directory"
 	case p.trouble != "":
 		return standby + " cannot follow: " + p.trouble
+	case p.partnerProblem() != "":
+		return standby + " is unhealthy: " + p.partnerProblem()
 	case (p.stream == nil || p.overdue(refuseAfter)) && r.Role == failover.Primary && r.Witness != "" && p.witnessID(r.WitnessName) != r.Witness:
 		return "it waits for " + standby + " or the witness " + r.WitnessName + ", and neither answers"
-	case p.stream == nil, p.overdue(primaryClaims):
+	case p.stream == nil, p.overdue(primaryClaims) && time.Now().After(p.claimAt):
 		return standby + " does not answer"
-	case name != "" && p.witnessID(name) == "":
-		return witness + " does not answer; it must be a running worker that can reach both control planes"
-	case r.Role == failover.Alone || p.partner.State.Role != failover.Standby || p.witnessChanged():
-		return standby + " is catching up"
-	case name != "" && !p.partner.Reaches:
-		return witness + " cannot reach " + standby
-	case p.partner.Version != p.cfg.Version:
-		return fmt.Sprintf("%s runs version %s, and this control plane %s; an older one may be unable to open the journal", standby, p.partner.Version, p.cfg.Version)
+	case r.Role == failover.Alone && p.partner.Slow:
+		return standby + " has a disk that is too slow for answers to wait for it"
 	}
 	return ""
 }

@@ -18,16 +18,16 @@ import (
 
 // sighting is a witness's last answer.
 type sighting struct {
-	id string
-	at time.Time
+	id, boot, problem string
+	at                time.Time
 }
 
 // witnessFresh is how long a witness counts as reachable after an answer.
 const witnessFresh = 3 * time.Second
 
-// witnessID returns the ID of the witness with that name, or "" if it does not answer.
+// witnessID returns the ID of the witness with that name, or "" if it does not answer or cannot write.
 func (p *Plane) witnessID(name string) string {
-	if s := p.witnesses[name]; time.Since(s.at) < witnessFresh {
+	if s := p.witnesses[name]; time.Since(s.at) < witnessFresh && s.problem == "" {
 		return s.id
 	}
 	return ""
@@ -69,35 +69,43 @@ func (p *Plane) Addresses() []string {
 	return slices.DeleteFunc([]string{min(r.Address, r.Self), max(r.Address, r.Self)}, func(a string) bool { return a == "" })
 }
 
-// askWitness polls a witness, and claims when the partner has been silent for too long.
-func (p *Plane) askWitness(ctx context.Context, c *link.Conn, name string) error {
-	for {
-		var claim failover.Claim
-		var grant failover.Grant
+// askWitness polls a witness, and claims when the partner is silent or unhealthy. It claims only
+// after it has compared this plane's history with the witness's mark.
+func (p *Plane) askWitness(ctx context.Context, c *link.Conn, w link.WitnessHello) error {
+	for compared := false; ; {
 		p.mu.Lock()
-		if p.forcing || time.Now().After(p.claimAt) && !p.broken && !p.stopping {
-			claim = p.current().Claim()
+		q, a := link.Question{Acked: p.acked}, link.Answer{}
+		if compared && p.claims() {
+			q.Claim = p.current().Claim()
 		}
 		p.mu.Unlock()
 		c.Within(witnessFresh)
-		if err := c.Send(claim); err != nil {
+		if err := c.Send(q); err != nil {
 			return err
 		}
-		if err := c.Receive(&grant); err != nil {
+		if err := c.Receive(&a); err != nil {
 			return err
 		}
 		err := p.change(func(r *Record) {
-			p.witnesses[name] = sighting{grant.Witness, time.Now()}
-			if name != r.WitnessName {
-				return
-			}
-			was := r.Role
-			if r.State = r.Granted(grant); was == failover.Primary && r.Role == failover.Alone && p.stream != nil {
-				p.stream.Close() // it may be stuck
+			p.witnesses[w.Witness] = sighting{a.Witness, w.Boot, a.Problem, time.Now()}
+			if compared = p.history.Epoch != 0; w.Witness == r.WitnessName {
+				p.obey(r, a)
 			}
 		})
 		if err := errors.Join(err, retry.Sleep(ctx, pollInterval)); err != nil {
 			return err
 		}
+	}
+}
+
+// obey applies a witness's answer to the record.
+func (p *Plane) obey(r *Record, a link.Answer) {
+	was := r.Role
+	if r.State = r.Compare(p.history, a.Acked); r.Role != was {
+		p.cfg.Logger.Error("this data directory lacks work that the pair has acknowledged, so this control plane will not lead; was it restored from a snapshot?",
+			"event", p.history.Seq, "acknowledged", a.Acked.Seq)
+	}
+	if r.State = r.Granted(a.Grant); was == failover.Primary && r.Role == failover.Alone && p.stream != nil {
+		p.stream.Close() // it may be stuck
 	}
 }

@@ -50,6 +50,7 @@ const (
 	FilesDamaged     = "files_damaged"
 	PartlyRestored   = "partly_restored"
 	Failover         = "failover"
+	DataKept         = "data_kept" // DIRECTORY
 )
 
 // New returns an alarm without a hint.

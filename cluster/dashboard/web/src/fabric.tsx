@@ -21,7 +21,7 @@ export function Fabric() {
         <Section class="c6" title="Storage and bus"><table><tbody>
           <tr><td>Journal</td><td>{s.read_only ? <State of="failed" word="the disk is full" /> : <State of="alive" word="writable" />}</td><td class="soft">epoch {s.epoch}, event {number(s.seq)}</td></tr>
           {(s.relays ?? []).map((r) => <tr><td>To the {r.sink}</td><td>{r.problem ? <State of="failed" word="blocked" /> : <State of="alive" word={r.lag ? `${count(r.lag, "event")} behind` : "all sent"} />}</td><td class="soft">{r.problem}</td></tr>)}
-          {s.failover && <tr><td>Failover</td><td>{s.failover.ready ? <State of="alive" word={s.failover.witness ? "ready, automatic" : "ready, manual"} /> : <State of="failed" word="not ready" />}</td><td class="soft wraps">{s.failover.problem || list(`standby ${s.failover.standby}`, s.failover.witness && `witness ${s.failover.witness}`)}</td></tr>}
+          {s.failover && <tr><td>Failover</td><td>{s.failover.ready ? <State of="alive" word={s.failover.witness ? "ready, automatic" : "ready, manual"} /> : <State of="failed" word="not ready" />}</td><td class="soft wraps">{s.failover.problem || list(`standby ${s.failover.standby}`, s.failover.witness && `witness ${s.failover.witness}`, s.failover.warning)}</td></tr>}
           {s.bus && <tr><td>NATS</td><td>{s.bus.connected ? <State of="alive" word="connected" /> : <State of="failed" word="not connected" />}</td><td class="soft wraps">{list(s.bus.address, s.bus.bytes && size(s.bus.bytes), s.bus.problem)}</td></tr>}
           {s.dead_items > 0 && <tr><td>From outside</td><td><State of="failed" word={`${count(s.dead_items, "event")} not understood`} /></td><td class="mono">entropy ledger dead</td></tr>}
         </tbody></table></Section>

@@ -59,6 +59,9 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 	t.Row("Backup", backupRow(s.Backup, a.Now()))
 	if s.Failover != nil {
 		t.Row("Failover", cli.FailoverText(s.Failover))
+		if s.Failover.Warning != "" {
+			t.Row("Warning", cli.Printable(s.Failover.Warning))
+		}
 	}
 	t.Row("Bus", busRow(s.Bus, a.Now()))
 	for _, r := range s.Relays {

@@ -239,6 +239,9 @@ func warnings(checks []fleetcmd.Check) (out []finding) {
 
 // examineFailover reports whether a standby could take over now.
 func examineFailover(f *entropy.FailoverStatus) finding {
+	if f.Ready && f.Warning != "" {
+		return finding{"its failover", levelWarn, cli.FailoverText(f), cli.Printable(f.Warning)}
+	}
 	if f.Ready {
 		return finding{"its failover", levelOK, cli.FailoverText(f), ""}
 	}

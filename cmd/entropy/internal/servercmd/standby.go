@@ -72,7 +72,7 @@ func standbyCommand(a *cli.App) *cobra.Command {
 		if sync {
 			err = joinPair(ctx, a, client, conf)
 		} else {
-			err = replicate(ctx, a, client, f.data)
+			err = replicate(ctx, a, client, conf)
 		}
 		if !errors.Is(err, fabric.ErrPromoted) && (err != nil || !sync) {
 			return err
@@ -98,9 +98,9 @@ func joinPair(ctx context.Context, a *cli.App, client *entropy.Client, conf fabr
 }
 
 // replicate runs an asynchronous standby.
-func replicate(ctx context.Context, a *cli.App, client *entropy.Client, dir string) error {
+func replicate(ctx context.Context, a *cli.App, client *entropy.Client, conf fabric.ControlConfig) error {
 	said, failing := time.Time{}, ""
-	return fabric.RunStandby(ctx, client, dir, func(c backup.Commit, err error) {
+	return fabric.RunStandbyWith(ctx, client, conf, func(c backup.Commit, err error) {
 		now := a.Now()
 		switch {
 		case err != nil && err.Error() != failing:

@@ -1,0 +1,122 @@
+package fabric
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
+)
+
+// followerFile records the asynchronous standby, so that it is missed after a restart too.
+const followerFile = "standby.seen"
+
+// followerSilence is how long an asynchronous standby may go without a report.
+const followerSilence = 10 * time.Second
+
+// follower is what a control plane knows of its asynchronous standby.
+type follower struct {
+	dir string
+	log *slog.Logger
+
+	mu      sync.Mutex
+	streams int // open ones
+	host    string
+	seen    time.Time // its last report; zero: it sends none, or has no whole copy yet
+
+	copied    standbyCopy // as of its last request, without the pages
+	damage    error       // the last that was found on this host
+	damagedAt time.Time
+}
+
+// damageTTL is how long damage on this host holds up replication before the next try.
+const damageTTL = 30 * time.Second
+
+// damaged implements [backup.Checks.Damaged].
+func (f *follower) damaged(_ string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.damagedAt) > damageTTL {
+		f.log.Error("this data directory is damaged; the standby keeps its own copy", "error", err)
+		f.damage = err
+	}
+	f.damagedAt = time.Now()
+}
+
+// admit records a standby's request. It reports whether damage was ever found, and refuses soon after that.
+func (f *follower) admit(theirs standbyCopy) (suspect bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.copied, f.seen = standbyCopy{Settings: theirs.Settings, Kept: theirs.Kept}, time.Time{}
+	if time.Since(f.damagedAt) < damageTTL {
+		err = entropy.Errorf(entropy.CodeUnavailable, "the control plane is unhealthy: %v", f.damage)
+	}
+	return f.damage != nil, err
+}
+
+func (f *follower) kept() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.copied.Kept
+}
+
+// report records that the standby has stored what it was sent.
+func (f *follower) report(r entropy.StandbyReport) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if r.Host = r.Host[:min(len(r.Host), 255)]; r.Host != f.host {
+		f.save(r)
+	}
+	f.host, f.seen = r.Host, time.Now().UTC()
+}
+
+func (f *follower) save(r entropy.StandbyReport) {
+	if err := note.Write(f.dir, followerFile, r); err != nil {
+		f.log.Warn("cannot record the standby; after a restart it would not be missed", "error", err)
+	}
+}
+
+// count notes that a stream to a standby has begun (1) or ended (-1).
+func (f *follower) count(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile); known == nil { // a damaged one names no host
+		f.save(entropy.StandbyReport{})
+	}
+	f.streams += n
+}
+
+// status says whether the standby could take over; nil if there is none.
+func (f *follower) status(settings replica.Settings) *entropy.FailoverStatus {
+	known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile) // a damaged one names no host
+	if known == nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s, standby := &entropy.FailoverStatus{Standby: known.Host}, "the standby"
+	if known.Host != "" {
+		standby += " on " + known.Host
+	}
+	if !f.seen.IsZero() {
+		s.SeenAt = new(f.seen)
+	}
+	s.Reason = replica.ReasonStandby
+	switch differ := settings.Differences(f.copied.Settings); {
+	case f.damage != nil && f.seen.Sub(f.damagedAt) < followerSilence/2:
+		s.Reason, s.Problem = replica.ReasonPrimary, replica.UnhealthyText(f.damage.Error())
+	case f.streams == 0:
+		s.Problem = standby + " is not connected; start it, or restart this control plane without --allow-standby if it was retired"
+	case f.seen.IsZero():
+		s.Problem = standby + " has not reported a complete copy; it is still copying, or runs an older release"
+	case time.Since(f.seen) > followerSilence:
+		s.Problem = standby + " has stored nothing since " + f.seen.Format(time.RFC3339)
+	case differ != "":
+		s.Reason, s.Problem = replica.ReasonSettings, replica.SettingsText(standby, differ)
+	default:
+		s.Ready, s.Reason = true, ""
+	}
+	return s
+}

@@ -1,0 +1,66 @@
+package fabric
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// standbyCopy describes an asynchronous standby's copy. It follows the list of files in the
+// request, where earlier releases ignore it.
+type standbyCopy struct {
+	Pages    map[string][]byte `json:"pages"`
+	History  failover.History  `json:"history"`
+	Settings replica.Settings  `json:"settings"`
+	Kept     []string          `json:"kept"`
+}
+
+// keepNote tells a standby that it has history which the control plane lacks.
+const keepNote = "keep"
+
+// ship sends a standby what it lacks, and then each change, until ctx ends.
+func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush func() error) error {
+	data := c.cfg.replica()
+	s := &backup.Ship{Dir: c.cfg.DataDir, Journal: JournalFile, Without: notBackedUp, Flush: flush, Checks: data.Checks(c.follower.damaged),
+		Position: func() string { return c.position().String() }}
+	in := json.NewDecoder(have)
+	var theirs standbyCopy
+	err := in.Decode(&s.Have)
+	if err == nil && in.More() {
+		err = in.Decode(&theirs)
+	}
+	if err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "the standby's file list is not valid: %v", err)
+	}
+	if s.Suspect, err = c.follower.admit(theirs); err != nil {
+		return err
+	}
+	if missing, err := data.Lacks(ctx, theirs.History); err != nil {
+		c.follower.damaged("", err)
+		return entropy.Errorf(entropy.CodeUnavailable, "the control plane is unhealthy: %v", err)
+	} else if missing != "" {
+		s.Note = keepNote
+	}
+	s.Pages = theirs.Pages
+	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))
+	c.follower.count(1)
+	defer c.follower.count(-1)
+	err = s.To(ctx, w)
+	c.cfg.Logger.Warn("the standby is gone", "error", err)
+	return entropy.Errorf(entropy.CodeUnavailable, "replication failed: %v", err)
+}
+
+// recordKeys lets replication recognize a damaged key.
+func (c *Control) recordKeys() error {
+	if c.cfg.AllowStandby || c.cfg.pair != nil {
+		if err := c.cfg.replica().RecordKeys(); err != nil {
+			c.cfg.Logger.Warn("cannot record the checksums of the keys", "error", err)
+		}
+	}
+	return nil
+}

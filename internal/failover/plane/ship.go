@@ -1,0 +1,213 @@
+//go:build unix
+
+package plane
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/internal/failover/replica"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// aheadSize is the size from which a file is sent ahead.
+const aheadSize = 256 << 10
+
+// SendAhead returns when the standby has a large file that is about to be renamed within the
+// data directory. Other answers do not wait for the file. Small files go with the next round, for
+// which the caller waits when it has enough of them.
+func (p *Plane) SendAhead(from, to string) {
+	p.mu.Lock()
+	ship, paired := p.ship, p.current().Role == failover.Primary
+	p.mu.Unlock()
+	if ship == nil || !paired {
+		return
+	}
+	rel, err := filepath.Rel(p.cfg.Dir, to)
+	info, failed := os.Stat(from)
+	if err != nil || failed != nil {
+		return
+	}
+	if info.Size() < aheadSize {
+		p.mu.Lock()
+		p.unsent += info.Size()
+		full := p.unsent > 2*aheadSize
+		p.mu.Unlock()
+		if full {
+			ctx, cancel := context.WithTimeout(context.Background(), refuseAfter)
+			defer cancel()
+			_ = p.Barrier(ctx) // the caller's answer has its own
+		}
+		return
+	}
+	if sent, err := ship.Ahead(from, rel); err == nil { // otherwise a round carries it
+		p.wantRound()
+		<-sent
+	}
+}
+
+// startStream returns the term in which the partner may get rounds, or nil.
+func (p *Plane) startStream(theirs hello) *term {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.term
+	if !theirs.Follow || t == nil || !t.leads || !t.ready || t.closed || !theirs.State.Hear(p.current().State).Follows(p.current().State) {
+		return nil
+	}
+	if p.stream != nil {
+		p.stream.Close() // the partner has given it up
+	}
+	t.streams.Add(1)
+	return t
+}
+
+// serveStream sends rounds until the link or the term ends.
+func (p *Plane) serveStream(t *term, c *link.Conn, theirs hello) error {
+	defer context.AfterFunc(t.ctx, func() { c.Close() })()
+	t.shipping.Lock()
+	defer t.shipping.Unlock()
+	c.Within(streamTimeout)
+	lacks, refusal := p.admit(t, theirs)
+	mine := p.hello()
+	mine.Follow, mine.Lacks, mine.Refusal = refusal == "", lacks, refusal
+	if err := c.Send(mine); err != nil || !mine.Follow {
+		p.update(func() { p.trouble = refusal })
+		return err
+	}
+	s, began := p.openStream(c), time.Now()
+	defer s.close()
+	err := p.sendRounds(t.ctx, s)
+	if err != nil && !s.failed && t.ctx.Err() == nil {
+		p.fail(err)
+		if t.retryAt = time.Now().Add(5 * time.Second); s.rounds == 0 { // do not spend all the time on verification
+			t.retryAt = t.retryAt.Add(4 * time.Since(began))
+		}
+	}
+	return err
+}
+
+func (p *Plane) sendRounds(ctx context.Context, s *stream) error {
+	var has holdings
+	if err := s.wait(func() error { return s.conn.ReceiveLong(&has) }); err != nil {
+		return err
+	}
+	ship := &backup.Ship{Dir: p.cfg.Dir, Journal: p.cfg.Journal, Without: p.cfg.Without, Have: has.Files, Pages: has.Pages, Checks: p.checks,
+		Position: func() string { return cmp.Or(p.host.Position(), replica.Position(p.hello().History).String()) }}
+	ship.Open(s)
+	defer ship.Close() //nolint:errcheck // it only reads
+	p.update(func() { p.ship, ship.Suspect = ship, len(p.health.damaged) > 0 })
+	answers := s.confirmations()
+	for idle := time.NewTimer(0); ; idle.Reset(pollInterval) {
+		select {
+		case <-p.wake:
+		case <-idle.C:
+		case <-ctx.Done():
+			return nil
+		}
+		if err := p.round(ctx, s, ship, answers); err != nil {
+			return err
+		}
+	}
+}
+
+// admit compares the partner's history with this plane's. It reports whether the partner must keep
+// a copy of its data before it follows, or why it must not follow.
+func (p *Plane) admit(t *term, theirs hello) (lacks bool, refusal string) {
+	mine, r := p.hello(), p.snapshot()
+	if time.Now().Before(t.retryAt) {
+		p.update(func() { p.health.faultAt = time.Now() })
+		return false, "the primary is unhealthy: " + mine.Unhealthy
+	}
+	has := cmp.Or(theirs.History, replica.HistoryAt(theirs.Position))
+	missing, err := p.cfg.Data.Lacks(t.ctx, has)
+	lacks = has.Epoch == 0 && theirs.Position != "" // its journal is unreadable, and may be newer
+	if (missing != "" || lacks) && err == nil && r.MayDiscard(theirs.State, r.Base.Epoch != 0) {
+		missing, err = p.cfg.Data.Lacks(t.ctx, r.Base)
+		lacks = false
+	}
+	p.mu.Lock()
+	starting := !t.serving && r.Confirmed(theirs.State)
+	p.mu.Unlock()
+	switch {
+	case err != nil:
+	case missing == "":
+		return lacks, mismatch(mine, theirs)
+	case starting:
+		if err = fmt.Errorf("its %s is older than the standby's", missing); missing == p.cfg.Journal {
+			err = errors.Join(err, p.change(func(r *Record) { r.State = r.StepOut() }))
+		}
+	case theirs.Run == "":
+		return false, "the standby has work that the primary lacks; upgrade the standby, which then keeps a copy of it"
+	default:
+		return true, mismatch(mine, theirs)
+	}
+	if !errors.Is(err, context.Canceled) {
+		p.fail(err)
+	}
+	return false, "the primary is unhealthy: " + p.hello().Unhealthy
+}
+
+// pairWithin is how long a round may take for the standby to count as nearly current.
+const pairWithin = time.Second
+
+// round sends one round and waits for its confirmation.
+func (p *Plane) round(ctx context.Context, s *stream, ship *backup.Ship, answers <-chan hello) error {
+	began, mine := time.Now(), p.hello()
+	p.mu.Lock()
+	p.begun, p.unsent = p.begun+1, 0
+	round := p.begun
+	mine.StepOut = p.witnessChanged()
+	p.mu.Unlock()
+	note, err := json.Marshal(mine)
+	if err == nil {
+		err = ship.Round(ctx, string(note))
+	}
+	var theirs hello
+	if err == nil {
+		err = s.wait(func() error {
+			if theirs = <-answers; theirs.State.ID == "" {
+				return io.ErrUnexpectedEOF
+			}
+			return nil
+		})
+	}
+	if err == nil {
+		err = p.met(theirs)
+	}
+	if err != nil {
+		return err
+	}
+	s.rounds++
+	var pair bool
+	p.update(func() {
+		r := p.current()
+		if r.Confirmed(theirs.State) {
+			p.confirmed, p.replicated, p.acked = round, r.N, mine.History.In(r.N)
+		}
+		if pair = r.Role == failover.Alone && time.Since(began) < pairWithin; r.Role != failover.Primary || p.confirmed == round {
+			p.hear(r.Role)
+		}
+		pair = pair && mine.History.Epoch != 0 && !theirs.Slow && p.partnerProblem() == ""
+	})
+	if pair {
+		err = p.change(func(r *Record) {
+			if name := p.wantedWitness(); (name == "" || p.witnessID(name) != "") && theirs.State.Role == failover.Behind {
+				r.State, r.WitnessName = r.Pair(p.witnessID(name)), name
+				p.wantRound()
+			}
+		})
+	}
+	if ship.Busy() {
+		p.wantRound()
+	}
+	return err
+}

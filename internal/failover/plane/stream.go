@@ -1,0 +1,124 @@
+//go:build unix
+
+package plane
+
+import (
+	"encoding/json"
+	"io"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// holdings is what a standby has.
+type holdings struct {
+	Files []backup.Stamp    `json:"files"`
+	Pages map[string][]byte `json:"pages"`
+}
+
+// stream is one end of the replication stream. It tells this plane's own delays and errors from
+// those of the partner and the network. One goroutine uses it.
+type stream struct {
+	p    *Plane
+	conn *link.Conn
+
+	failed  bool      // the link returned an error
+	rounds  int       // that the standby has stored
+	resumed time.Time // when the last wait for the link ended
+	spoke   time.Time // when the standby last sent anything
+}
+
+const (
+	progressInterval = time.Second / 2
+	// A standby that stalls twice within stallWindow would soon lose its pairing, so it gets none.
+	stall       = 1500 * time.Millisecond
+	stallWindow = 30 * time.Second
+)
+
+func (p *Plane) openStream(c *link.Conn) *stream {
+	p.update(func() { p.stream, p.trouble = c, "" })
+	return &stream{p: p, conn: c, resumed: time.Now()}
+}
+
+func (s *stream) close() { s.p.update(func() { s.p.stream, s.p.ship, s.p.working = nil, nil, false }) }
+
+// wait runs an operation on the link. The time since the last one was spent on this host, and
+// does not count as the partner's silence.
+func (s *stream) wait(op func() error) error {
+	p := s.p
+	p.mu.Lock()
+	p.claimAt, p.working = p.claimAt.Add(time.Since(s.resumed)), false
+	if s.rounds > 2 && time.Since(s.resumed) > stall { // the first rounds catch up
+		p.stalls.add()
+	}
+	p.mu.Unlock()
+	s.conn.Within(streamTimeout)
+	err := op()
+	s.failed, s.resumed = s.failed || err != nil, time.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.working = true
+	return err
+}
+
+func (s *stream) send(v any) error {
+	s.spoke = time.Now()
+	return s.wait(func() error { return s.conn.Send(v) })
+}
+
+// Write is the primary's side of the rounds.
+func (s *stream) Write(b []byte) (n int, err error) {
+	err = s.wait(func() error { n, err = s.conn.Write(b); return err })
+	return n, err
+}
+
+// Read is the standby's side of the rounds. During a long one it sends spaces, which tell the
+// primary that the link works.
+func (s *stream) Read(b []byte) (n int, err error) {
+	if err = s.wait(func() error { n, err = s.conn.Read(b); return err }); err != nil {
+		return n, err
+	}
+	s.p.mu.Lock()
+	s.p.hear(failover.Standby)
+	skipsSpaces := s.p.partner.Run != "" // earlier releases limit the length of a line
+	s.p.mu.Unlock()
+	if skipsSpaces && time.Since(s.spoke) > progressInterval {
+		s.spoke = time.Now()
+		_, err = s.Write([]byte{' '})
+	}
+	return n, err
+}
+
+// confirmations reads the standby's answers until the link ends, and then closes the channel.
+func (s *stream) confirmations() <-chan hello {
+	answers := make(chan hello, 1) // a round has one
+	go func() {
+		defer close(answers)
+		for in := json.NewDecoder(progress{s.p, s.conn}); ; {
+			var h hello
+			if in.Decode(&h) != nil {
+				return
+			}
+			answers <- h
+		}
+	}()
+	return answers
+}
+
+// progress puts off the primary's claim while the standby sends anything.
+type progress struct {
+	p *Plane
+	io.Reader
+}
+
+func (r progress) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	r.p.mu.Lock()
+	defer r.p.mu.Unlock()
+	if due := time.Now().Add(primaryClaims); n > 0 && due.After(r.p.claimAt) {
+		r.p.claimAt = due
+	}
+	return n, err
+}

@@ -1,0 +1,62 @@
+//go:build unix
+
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+const secretsFolder = "secrets/"
+
+// Checks returns the checks of the directory, which tell damaged of their findings.
+func (d Dir) Checks(damaged func(rel string, err error)) *backup.Checks {
+	return &backup.Checks{Guarded: guarded, Verify: d.verify, Lost: d.lost, Damaged: damaged}
+}
+
+func guarded(rel string) bool {
+	within := func(folder string) bool { return strings.HasPrefix(rel, folder) }
+	return slices.Contains(keyFiles, rel) || rel == "admin.token" || rel == "worker.token" ||
+		slices.ContainsFunc([]string{"store/blob/", "store/checkpoint/", "store/log/", "archive/", secretsFolder}, within) && !strings.Contains(rel, "/.")
+}
+
+func (d Dir) verify(ctx context.Context, rel string) error {
+	switch rel {
+	case journalFile:
+		report, err := journal.VerifyFile(ctx, d.join(rel))
+		if err == nil && !report.OK() {
+			err = fmt.Errorf("%s", report.Problems[0])
+		}
+		return err
+	case ledgerFile:
+		return ledgerdb.Verify(ctx, d.join(rel))
+	case outputFile:
+		return artifact.VerifyPacked(ctx, d.join(rel))
+	}
+	return d.verifyKey(rel)
+}
+
+func (d Dir) lost(ctx context.Context, gone []string) ([]string, error) {
+	lost, err := d.LostInStore(ctx, d.Path, journalFile, gone)
+	needed := slices.Clone(keyFiles)
+	if err == nil && slices.ContainsFunc(gone, func(rel string) bool { return strings.HasPrefix(rel, secretsFolder) }) {
+		var r *journal.Reader
+		if r, err = journal.OpenReader(ctx, d.join(journalFile)); err != nil {
+			return nil, err
+		}
+		err = errors.Join(r.Documents(ctx, entropy.KindSecret, func(doc entropy.Document) error {
+			needed = append(needed, secretsFolder+doc.(*entropy.Secret).File)
+			return nil
+		}), r.Close())
+	}
+	return append(lost, slices.DeleteFunc(needed, func(rel string) bool { return !slices.Contains(gone, rel) })...), err
+}

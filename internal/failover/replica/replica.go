@@ -1,0 +1,116 @@
+//go:build unix
+
+// Package replica examines a control plane's data directory for replication: which history it
+// holds, and whether it is sound. A synchronous pair and an asynchronous standby both use it.
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+// The databases of a data directory.
+const (
+	journalFile = "journal.db"
+	ledgerFile  = "ledger.db"
+	outputFile  = "store/" + artifact.PackedFile
+)
+
+// Dir is a data directory. A control plane may have it open, but no receiver may be writing it.
+type Dir struct {
+	Path       string
+	LedgerKeep time.Duration // how long the ledger keeps events; negative means forever
+	// LostInStore returns those of some removed files that the artifact store should still have.
+	LostInStore func(ctx context.Context, dir, journalFile string, gone []string) ([]string, error)
+}
+
+func (d Dir) join(rel string) string { return filepath.Join(d.Path, rel) }
+
+// Position returns the journal's part of a history.
+func Position(h failover.History) entropy.Position {
+	return entropy.Position{Epoch: h.Epoch, Seq: h.Seq}
+}
+
+// HistoryAt returns the history of a copy of which only the journal's position is known.
+func HistoryAt(position string) failover.History {
+	pos, _ := entropy.ParsePosition(position) // an invalid one is unknown
+	return failover.History{Epoch: pos.Epoch, Seq: pos.Seq}
+}
+
+// History reads the newest entries of the databases. After an error the result is zero.
+func (d Dir) History(ctx context.Context) (h failover.History, err error) {
+	rows, event, err := ledgerdb.Newest(ctx, d.join(ledgerFile), 0)
+	if err != nil {
+		return h, unreadable(ledgerFile, err)
+	}
+	output, err := artifact.NewestPacked(ctx, d.join(outputFile), "")
+	if err != nil {
+		return h, unreadable(outputFile, err)
+	}
+	r, err := journal.OpenReader(ctx, d.join(journalFile))
+	if err != nil {
+		return h, unreadable(journalFile, err)
+	}
+	defer r.Close() //nolint:errcheck // it was only read
+	page, err := r.Events(ctx, entropy.EventFilter{Latest: true})
+	if err != nil {
+		return h, unreadable(journalFile, err)
+	}
+	return failover.History{Epoch: page.Next.Epoch, Seq: page.Next.Seq, Rows: rows,
+		Event: event.Row, At: max(0, event.ReceivedAt.UnixMicro()), Output: string(output)}, nil
+}
+
+func unreadable(rel string, err error) error { return fmt.Errorf("it cannot read %s: %w", rel, err) }
+
+// Lacks returns a database that lacks its part of another copy's history, or "".
+func (d Dir) Lacks(ctx context.Context, h failover.History) (string, error) {
+	r, err := journal.OpenReader(ctx, d.join(journalFile))
+	if err != nil {
+		return "", unreadable(journalFile, err)
+	}
+	defer r.Close() //nolint:errcheck // it was only read
+	if h.Epoch != 0 && !r.Contains(Position(h)) {
+		return journalFile, nil
+	}
+	if at := time.UnixMicro(h.At); h.Event != 0 && (d.LedgerKeep < 0 || time.Since(at) < d.LedgerKeep) {
+		if _, event, err := ledgerdb.Newest(ctx, d.join(ledgerFile), h.Event); err != nil {
+			return "", unreadable(ledgerFile, err)
+		} else if event.Row != h.Event || !event.ReceivedAt.Equal(at) {
+			return ledgerFile, nil
+		}
+	}
+	if h.Output == "" {
+		return "", nil
+	}
+	if output, err := artifact.NewestPacked(ctx, d.join(outputFile), entropy.AssignmentID(h.Output)); err != nil {
+		return "", unreadable(outputFile, err)
+	} else if string(output) == h.Output {
+		return "", nil
+	}
+	// Retention may have removed it. The journal knows, and does not mind in which folder a log was.
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the partner waits, and a needless copy is harmless
+	defer cancel()
+	lost, err := d.LostInStore(ctx, d.Path, journalFile, []string{"store/log/0/" + h.Output + ".stdout"})
+	if len(lost) > 0 || errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return outputFile, nil
+	}
+	return "", err
+}
+
+// Holdings returns what a standby has. It leaves out damaged plain files, so that they are sent again.
+func (d Dir) Holdings(damaged map[string]bool) ([]backup.Stamp, map[string][]byte, error) {
+	pages, err := backup.PageSums(d.Path)
+	files, failed := backup.Stamps(d.Path)
+	return slices.DeleteFunc(files, func(f backup.Stamp) bool { return damaged[f.File] }), pages, errors.Join(err, failed)
+}

@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Settings lists the flags that a control plane has set, as words of the form FLAG=DIGEST. It is
+// "" if they are unknown, as for an earlier release.
+type Settings string
+
+// NewSettings returns the settings with some values, by flag. A zero value is not set.
+func NewSettings(values map[string]any) Settings {
+	words := []string{"known"}
+	for flag, value := range values {
+		if !reflect.ValueOf(value).IsZero() {
+			b, _ := json.Marshal(value) // they are plain data
+			sum := sha256.Sum256(b)
+			words = append(words, fmt.Sprintf("%s=%x", flag, sum[:4]))
+		}
+	}
+	slices.Sort(words)
+	return Settings(strings.Join(words, " "))
+}
+
+// Differences lists the flags that differ, or returns "".
+func (s Settings) Differences(other Settings) string {
+	if s == "" || other == "" {
+		return ""
+	}
+	var flags []string
+	ours, theirs := strings.Fields(string(s)), strings.Fields(string(other))
+	for _, word := range slices.Concat(ours, theirs) {
+		if flag, _, _ := strings.Cut(word, "="); slices.Contains(ours, word) != slices.Contains(theirs, word) {
+			flags = append(flags, flag)
+		}
+	}
+	slices.Sort(flags)
+	return strings.Join(slices.Compact(flags), ", ")
+}
+
+// Drops reports whether s is known to lack a flag that other has.
+func (s Settings) Drops(other Settings, flag string) bool {
+	return s != "" && strings.Contains(string(other), flag+"=") && !strings.Contains(string(s), flag+"=")
+}

@@ -1,0 +1,26 @@
+package replica
+
+// The values of [entropy.FailoverStatus.Reason].
+const (
+	ReasonPrimary  = "primary"
+	ReasonStandby  = "standby"
+	ReasonWitness  = "witness"
+	ReasonSettings = "settings"
+	ReasonWorkers  = "workers"
+)
+
+// KeptText tells an operator of a copy that [Dir.Keep] has made on a host.
+func KeptText(host, path string) string {
+	return "acknowledged work may be missing: " + host + " had data that the serving control plane lacked, and kept it in " + path +
+		"; see \"Recover kept data\" in docs/operations/disk-failures.md, then remove that directory"
+}
+
+// UnhealthyText tells an operator of a problem of the serving control plane.
+func UnhealthyText(problem string) string {
+	return "this control plane is unhealthy: " + problem + "; see docs/operations/disk-failures.md"
+}
+
+// SettingsText tells an operator which flags differ on a standby.
+func SettingsText(standby, flags string) string {
+	return standby + " has other settings for " + flags + "; restart it with the flags and files of this control plane"
+}
