@@ -2,7 +2,9 @@ package failover
 
 import (
 	"fmt"
+	"math/bits"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -11,7 +13,8 @@ import (
 // The explorer visits every state of two planes and a witness, by the rules of this package.
 // Any state that a plane or the witness ever had may be delivered at any later time, any number
 // of times, or never. That covers loss, delay, partitions, frozen hosts and every timeout. Each
-// step flushes one thing, so a crash between two steps is covered too.
+// step flushes one thing, so a crash between two steps is covered too. So is a plane that cannot
+// write: it takes no step. With disks set, one plane's copy may also be damaged or rolled back.
 
 // host is a plane with its journal, a set of commits.
 type host struct {
@@ -20,12 +23,17 @@ type host struct {
 	pending uint8 // the commit that waits for its answer
 	stale   bool  // it arrived after the other plane took over
 	ready   bool  // it has passed the barrier
+
+	damaged bool  // its copy is worthless
+	cold    bool  // it has not replicated since it was rolled back
+	kept    uint8 // commits that it set aside
 }
 
 // message is a state that a plane has had, with its journal then.
 type message struct {
 	State
-	log uint8
+	log           uint8
+	damaged, cold bool
 }
 
 type world struct {
@@ -37,22 +45,33 @@ type world struct {
 	commits int
 	owner   int // the plane that went alone last
 	wiped   bool
+
+	struck, rolledBack bool
+	mark               Mark  // the witness's
+	marked             uint8 // the acknowledged commits that it stands for
 }
 
 // rules lets a test break one rule.
 type rules struct {
-	hear    func(s, p State) State
-	granted func(s State, g Grant) State
-	decide  func(g Grant, c Claim) Grant
-	confirm func(s, p State) bool
+	hear        func(s, p State) State
+	granted     func(s State, g Grant) State
+	decide      func(g Grant, c Claim) Grant
+	confirm     func(s, p State) bool
+	replace     func(s State) State
+	compare     func(s State, h History, m Mark) State
+	discard     func(s, p State, current bool) bool
+	sendsDamage bool
 }
 
-var design = rules{State.Hear, State.Granted, Grant.Decide, State.Confirmed}
+var design = rules{State.Hear, State.Granted, Grant.Decide, State.Confirmed, State.Replace, State.Compare, State.MayDiscard, false}
 
 type explorer struct {
 	rules
 	pairings uint64
 	commits  int
+	witness  string // of the first pairing
+	disks    bool
+	fault    error
 	messages []message
 	grants   []Grant
 	seen     map[world]bool
@@ -74,7 +93,7 @@ func intern[T comparable](table *[]T, set string, v T) string {
 // visit sends the current states, and queues the world if it is new.
 func (e *explorer) visit(w world) {
 	for x, h := range w.hosts {
-		sent := []rune(intern(&e.messages, w.sent[x], message{h.State, h.log}))
+		sent := []rune(intern(&e.messages, w.sent[x], message{h.State, h.log, h.damaged, h.cold}))
 		// Pairing numbers only rise, so a message two pairings old stays as stale as one a pairing old.
 		w.sent[x] = string(slices.DeleteFunc(sent, func(i rune) bool { return e.messages[i].N+1 < min(w.hosts[0].N, w.hosts[1].N) }))
 	}
@@ -97,15 +116,18 @@ func (e *explorer) set(w world, x int, s State) {
 }
 
 func (e *explorer) explore() error {
-	a := State{ID: "a", Role: Alone, Partner: "b"}.Pair("w0")
+	a := State{ID: "a", Role: Alone, Partner: "b"}.Pair(e.witness)
 	b := State{ID: "b", Role: Behind, Partner: "a"}.Stored(a)
 	e.seen = make(map[world]bool)
 	e.visit(world{hosts: [2]host{{State: a}, {State: b}}, witness: Grant{Witness: "w0"}})
-	for len(e.todo) > 0 {
+	for len(e.todo) > 0 && e.fault == nil {
 		w := e.todo[0]
 		e.todo = e.todo[1:]
 		for x, h := range w.hosts {
 			switch {
+			case w.acked&^(h.holds()|w.hosts[1-x].holds()) != 0:
+				return fmt.Errorf("the last copy of an acknowledged commit is destroyed: %+v", w.hosts)
+			case w.rolledBack: // it may lead with an older history, if the witness had not heard of the newer
 			case h.Role == Fenced:
 				return fmt.Errorf("a plane is fenced without a forced promotion: %+v", w.hosts)
 			case h.Role == Alone && w.hosts[1-x].Role == Alone:
@@ -118,24 +140,58 @@ func (e *explorer) explore() error {
 			e.serve(w, x)
 			e.operate(w, x)
 			e.deliver(w, x)
+			e.strike(w, x)
 		}
-		if w.witness.Witness == "w0" { // it loses its disk, or another worker replaces it
+		if w.witness.Witness == "w0" && !e.disks { // it loses its disk, or another worker replaces it
 			w.witness = Grant{Witness: "w1"}
 			e.visit(w)
 		}
 	}
-	return nil
+	return e.fault
+}
+
+func (h host) holds() uint8 {
+	if h.damaged {
+		return h.kept
+	}
+	return h.log | h.kept
+}
+
+func (h host) history() History { return History{Epoch: 1, Seq: uint64(bits.OnesCount8(h.log))} }
+
+// strike damages a plane of a ready pair, or restarts it from any earlier paired state.
+func (e *explorer) strike(w world, x int) {
+	a, b := w.hosts[0], w.hosts[1]
+	if !e.disks || w.struck || !a.Confirmed(b.State) && !b.Confirmed(a.State) {
+		return
+	}
+	w.struck = true
+	next := w
+	next.hosts[x].damaged = true
+	e.visit(next)
+	for _, i := range w.sent[x] {
+		if m := e.messages[i]; m.Paired() {
+			next = w
+			next.hosts[x], next.rolledBack = host{State: m.State, log: m.log, cold: true}, true
+			next.sent, next.grants = [2]string{}, "" // its connections have ended
+			e.visit(next)
+			next.mark, next.marked = host{log: a.log & b.log}.history().In(a.N), w.acked
+			e.visit(next)
+		}
+	}
 }
 
 // serve takes the next step of a request.
 func (e *explorer) serve(w world, x int) {
 	switch h := &w.hosts[x]; {
+	case h.damaged:
+		return
 	case h.ready:
 		w.acked |= h.pending
 		h.pending, h.ready = 0, false
 	case h.pending != 0 && h.Role == Alone:
 		h.ready = true
-	case h.pending == 0 && h.Leads() && w.commits < e.commits:
+	case h.pending == 0 && h.Leads() && !(h.cold && h.Role == Primary && w.hosts[1-x].log&^h.log != 0) && w.commits < e.commits:
 		h.pending, h.stale = 1<<w.commits, w.owner != x
 		h.log |= h.pending
 		w.commits++
@@ -148,15 +204,16 @@ func (e *explorer) serve(w world, x int) {
 // operate does what a plane or its operator may do at any time.
 func (e *explorer) operate(w world, x int) {
 	h, other := w.hosts[x], w.hosts[1-x]
-	if h.Role == Alone && h.N < e.pairings {
+	if h.Role == Alone && h.N < e.pairings && (!w.rolledBack || other.Follows(h.State) && other.log == h.log) {
 		s := h.Pair(w.witness.Witness)
 		s.Partner = other.ID
 		e.set(w, x, s)
 	}
 	if h.Paired() {
 		e.set(w, x, h.StepOut())
+		e.set(w, x, e.replace(h.State))
 	}
-	if !w.wiped && other.Role == Alone { // it gets a new disk, and is invited
+	if !w.wiped && !e.disks && other.Role == Alone { // it gets a new disk, and is invited
 		w.hosts[x], w.wiped = host{State: State{ID: "c", Role: Behind, Partner: other.ID}}, true
 		w.hosts[1-x].Partner = "c"
 		e.visit(w)
@@ -166,7 +223,11 @@ func (e *explorer) operate(w world, x int) {
 func (e *explorer) deliver(w world, x int) {
 	h := w.hosts[x]
 	for _, i := range w.grants {
-		e.set(w, x, e.granted(h.State, e.grants[i]))
+		s := e.granted(e.compare(h.State, h.history(), w.mark), e.grants[i])
+		if s.Role == Alone && h.Role != Alone && h.N <= w.mark.N && w.marked&^h.log != 0 {
+			e.fault = fmt.Errorf("the witness lets a plane lead that lacks what it has recorded: %+v", w.hosts)
+		}
+		e.set(w, x, s)
 	}
 	for _, i := range w.sent[1-x] {
 		m, next := e.messages[i], w
@@ -176,11 +237,17 @@ func (e *explorer) deliver(w world, x int) {
 		switch heard := e.hear(h.State, m.State); {
 		case heard != h.State:
 			e.set(w, x, heard)
-		case h.Follows(m.State) && h.log != m.log && (h.Role == Behind || h.log&^m.log == 0): // rounds of a pairing arrive in order
-			next.hosts[x].log = m.log
+		case m.damaged && !e.sendsDamage:
+		case m.cold && m.Role == Primary && h.Role == Standby && h.log&^m.log != 0: // it is not admitted
+		case h.Follows(m.State) && (h.log != m.log || h.damaged != m.damaged) && (h.Role == Behind || h.log&^m.log == 0): // rounds of a pairing arrive in order
+			if e.disks && !e.discard(m.State, h.State, !m.cold) {
+				next.hosts[x].kept |= h.holds() &^ m.log
+			}
+			next.hosts[x].log, next.hosts[x].damaged = m.log, m.damaged
 			e.visit(next)
 		case h.Follows(m.State):
-			e.set(w, x, h.Stored(m.State))
+			next.hosts[x].cold = false
+			e.set(next, x, h.Stored(m.State))
 		case e.confirm(h.State, m.State) && m.log&h.pending != 0:
 			next.hosts[x].ready = true
 			e.visit(next)
@@ -189,13 +256,22 @@ func (e *explorer) deliver(w world, x int) {
 }
 
 // proves H-8: whatever is lost, late or repeated, nothing acknowledged is lost, the planes are
-// never both alone, and a replaced primary answers no later request.
+// never both alone, and a replaced primary answers no later request. A damaged or rolled-back
+// plane never destroys the other copy.
 func TestEveryState(t *testing.T) {
-	e := explorer{rules: design, pairings: testenv.Count[uint64](2, 3), commits: testenv.Count(1, 2)}
-	if err := e.explore(); err != nil {
-		t.Fatal(err)
+	for _, e := range []explorer{{witness: "w0"}, {}, {witness: "w0", disks: true}, {disks: true}} {
+		t.Run(fmt.Sprintf("witness=%s,disks=%t", e.witness, e.disks), func(t *testing.T) {
+			e.rules, e.pairings, e.commits = design, testenv.Count[uint64](2, 3), testenv.Count(1, 2)
+			if e.disks {
+				testenv.Integration(t)
+				e.pairings, e.commits = 2, 1
+			}
+			if err := e.explore(); err != nil {
+				t.Fatal(err)
+			}
+			t.Logf("%d states", len(e.seen))
+		})
 	}
-	t.Logf("%d states", len(e.seen))
 }
 
 // The explorer finds the fault when a rule is broken.
@@ -222,8 +298,16 @@ func TestBrokenRules(t *testing.T) {
 		"a partner in any role confirms": func(r *rules) {
 			r.confirm = func(s, _ State) bool { return s.Role == Primary }
 		},
+		"a standby replaces its primary without asking their witness": func(r *rules) {
+			r.replace = func(s State) State { s.Witness = ""; return s.Replace() }
+		},
+		"a disk's damage is sent": func(r *rules) { r.sendsDamage = true },
+		"a disk's age is ignored": func(r *rules) { r.compare = func(s State, _ History, _ Mark) State { return s } },
+		"a disk counts as current after a restart": func(r *rules) {
+			r.discard = func(s, p State, _ bool) bool { return s.MayDiscard(p, true) }
+		},
 	} {
-		e := explorer{rules: design, pairings: 2, commits: 1}
+		e := explorer{rules: design, pairings: 2, commits: 1, witness: "w0", disks: strings.HasPrefix(name, "a disk")}
 		breakRule(&e.rules)
 		if e.explore() == nil {
 			t.Errorf("no fault is found when %s", name)

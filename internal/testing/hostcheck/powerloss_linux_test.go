@@ -33,15 +33,11 @@ func (p *pairLab) addDisks() {
 // losePower stops all disks at once without writing what is cached, ends every process, and mounts the
 // disks again. What starts afterwards has another boot ID.
 func (p *pairLab) losePower() {
-	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
 	for _, c := range p.running {
 		c.Signal(unix.SIGSTOP)
 	}
 	for _, name := range poweredHosts {
-		dir, err := os.Open(p.Dir + "/" + name)
-		must(p.T, err)
-		must(p.T, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
-		must(p.T, dir.Close())
+		p.failDisk(name)
 	}
 	for name := range p.running {
 		p.kill(name)
@@ -49,9 +45,23 @@ func (p *pairLab) losePower() {
 	for _, h := range p.hosts {
 		h.Reboot()
 	}
-	for _, name := range poweredHosts { // other mount namespaces keep the stopped file system alive, so a copy is mounted
-		p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.Dir, name, diskOptions)
+	for _, name := range poweredHosts {
+		p.remount(name)
 	}
+}
+
+// failDisk drops what a disk has cached, and makes it return I/O errors.
+func (p *pairLab) failDisk(name string) {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
+	dir, err := os.Open(p.Dir + "/" + name)
+	must(p.T, err)
+	must(p.T, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
+	must(p.T, dir.Close())
+}
+
+// remount mounts a copy of a failed disk, because other mount namespaces keep the original alive.
+func (p *pairLab) remount(name string) {
+	p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.Dir, name, diskOptions)
 }
 
 // records returns the files in which the planes and the witness record their decisions.

@@ -92,7 +92,7 @@ func (p *pairLab) strike(n int, random *rand.Rand) {
 	primary, standby := p.paired()
 	serves := func() { p.until("entropy submit --id after-fault%d --wait -- true", n) }
 	victim := []string{primary, primary, standby}[random.IntN(3)]
-	other := map[string]string{"a": "b", "b": "a"}[victim]
+	other := partner[victim]
 	kind := []string{"kill", "kill", "restart", "stop", "freeze", "isolate", "power cut", "kill worker"}[random.IntN(8)]
 	p.Logf("%s: %s, which is the %s", kind, victim, p.role(victim))
 	switch kind {
