@@ -46,8 +46,9 @@ type BusConfig struct {
 
 // The bus's files in a control plane's data directory.
 const (
-	busDir    = "nats"
-	cursorDir = "outbox"
+	busDir        = "nats"
+	consumersFile = "consumers.json" // unlike busDir, it is replicated and backed up
+	cursorDir     = "outbox"
 )
 
 // defaultBusPort is NATS's own. Tests change it.
@@ -71,6 +72,7 @@ func (c *Control) openOrders(ctx context.Context, opened <-chan struct{}) (err e
 			Name: c.ClusterID(), Dir: c.dir.Join(busDir), Listen: b.Listen, TLS: c.serverTLS, Insecure: c.cfg.Insecure,
 			URL: b.URL, Replicas: b.Replicas, CredsFile: b.CredsFile, NKeySeedFile: b.NKeySeedFile, Patient: true,
 			Users: busUsers{c.tokens}, MaxStore: b.MaxStore, Sources: b.Sources, Logger: c.cfg.Logger, Later: opened,
+			ConsumersFile: c.dir.Join(consumersFile), Barrier: conf.Barrier, Journal: c.position(),
 			Rebuild: func() { c.relays.each((*outbox.Relay).Audit) },
 		}
 		if b.Listen == "" && b.URL == "" {

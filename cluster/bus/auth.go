@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -30,6 +31,7 @@ type authenticator struct {
 	sources    []string
 	logger     *slog.Logger
 	failed     *guesses.Limit
+	preparing  atomic.Pointer[preparation]
 
 	// mu is held for reading while somebody is let in, so that who is revoked is
 	// either seen among the connections or no longer found.
@@ -38,7 +40,19 @@ type authenticator struct {
 	making sync.Mutex // held while an account is made, inside mu
 }
 
+// preparation is the time from a server's start until it has its streams and consumers. Clients
+// wait for its end, because some give up for good if their consumer is missing.
+type preparation struct {
+	done <-chan struct{}
+	end  func()
+}
+
+// maxPreparationWait is below the server's authentication timeout.
+const maxPreparationWait = 4 * time.Second
+
 func (a *authenticator) serve(s *server.Server) {
+	done := make(chan struct{})
+	a.preparing.Store(&preparation{done, sync.OnceFunc(func() { close(done) })})
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.server = s
@@ -46,6 +60,12 @@ func (a *authenticator) serve(s *server.Server) {
 
 // Check implements server.Authentication.
 func (a *authenticator) Check(c server.ClientAuthentication) bool {
+	if c.GetOpts().Nkey != a.controlKey {
+		select {
+		case <-a.preparing.Load().done:
+		case <-time.After(maxPreparationWait):
+		}
+	}
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	cred, ok := a.identify(c)

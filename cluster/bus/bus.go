@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus/internal/durable"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -25,7 +26,8 @@ import (
 // there is one.
 type Bus struct {
 	cfg      Config
-	embedded *embedded // nil: the server is external
+	embedded *embedded       // nil: the server is external
+	durables *durable.Keeper // likewise
 	nc       *nats.Conn
 	js       jetstream.JetStream
 	level    atomic.Int32 // the API level of the server; -1 while it is not known
@@ -94,6 +96,11 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	consumers, err := b.Subscribe(subjectConsumers + ".*.>")
 	if err != nil {
 		return nil, err
+	}
+	if b.embedded != nil {
+		if err := b.keepDurables(run); err != nil {
+			return nil, err
+		}
 	}
 	if b.starting() {
 		b.working.Go(func() { b.startLate(run) })
@@ -188,7 +195,11 @@ func (b *Bus) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := b.ensure(ctx); err != nil {
+	err := b.ensure(ctx)
+	if b.embedded != nil {
+		b.admitClients(ctx)
+	}
+	if err != nil {
 		return busError("create the streams", b.shortageError(err))
 	}
 	return nil

@@ -2,6 +2,7 @@ package bus
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -23,6 +24,13 @@ type Config struct {
 	// Dir is where the embedded server keeps its streams. It is made if it is not
 	// there, and belongs to one process at a time.
 	Dir string
+	// ConsumersFile lists the embedded server's durable consumers, which are recreated from it
+	// if their streams are lost. "" means a file in Dir.
+	ConsumersFile string
+	// Barrier returns once a standby has ConsumersFile. Nil means that there is no standby.
+	Barrier func(context.Context) error
+	// Journal is the journal's position at the start. A new stream is refilled once it gets there.
+	Journal entropy.Position
 	// Listen is HOST:PORT of the embedded server; port 0 takes a free one. "" does
 	// not listen: only this process is on the bus.
 	Listen string
@@ -95,6 +103,9 @@ func (c Config) withDefaults() Config {
 	c.formWait = cmp.Or(c.formWait, formWait)
 	if c.Rebuild == nil {
 		c.Rebuild = func() {}
+	}
+	if c.Barrier == nil {
+		c.Barrier = func(context.Context) error { return nil }
 	}
 	c.watchEvery = cmp.Or(c.watchEvery, 5*time.Second)
 	return c

@@ -61,13 +61,12 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 	}
 	c := &request.Config
 	c.Direct, c.Sourcing = false, false // those are the server's own
-	here, there := c.DeliverSubject, ""
+	here := c.DeliverSubject
 	if here != "" {
 		var ok bool
-		if there, ok = delivered(name, here); !ok {
+		if c.DeliverSubject, ok = delivered(name, here); !ok {
 			return refusedConsumer(403, fmt.Sprintf("a consumer must deliver to an inbox such as _INBOX.x, not to %.80q", here))
 		}
-		c.DeliverSubject = there
 	}
 	if here == "" && (c.MaxRequestExpires == 0 || c.MaxRequestExpires > pullAtMost) {
 		c.MaxRequestExpires = pullAtMost // a longer one is refused, else its way back would be gone: see silence
@@ -76,25 +75,39 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 		c.Name = cmp.Or(c.Name, c.Durable) // older clients leave it out
 		c.InactiveThreshold = cmp.Or(c.InactiveThreshold, unusedAtMost)
 	}
-	data, err := json.Marshal(&request)
+	answer, err := b.createConsumer(ctx, stream, place, &request)
 	if err != nil {
-		return refusedConsumer(400, err.Error())
+		return refusedConsumer(503, "cannot create the consumer: "+err.Error())
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	answer, err := b.nc.RequestWithContext(ctx, apiCreate+place, data)
-	if err != nil {
-		return refusedConsumer(503, "the server is not responding: "+err.Error())
-	}
-	if here == "" {
-		return answer.Data
-	}
-	return bytes.ReplaceAll(answer.Data, quoted(there), quoted(here))
+	return withOwnInbox(name, answer)
 }
 
-func quoted(s string) json.RawMessage {
-	b, _ := json.Marshal(s) // a string encodes
-	return b
+// createConsumer passes a checked request on to the server, and returns its reply.
+func (b *Bus) createConsumer(ctx context.Context, stream, place string, request *server.CreateConsumerRequest) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	name := request.Config.Durable
+	valid := name != "" && len(name) <= server.JSMaxNameLen && !strings.ContainsAny(name, ".*> \t\r\n\f") // the server refuses other names
+	if b.durables != nil && valid {
+		return b.durables.Create(ctx, stream+"."+name, place, *request)
+	}
+	data, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := b.nc.RequestWithContext(ctx, apiCreate+place, data)
+	if err != nil {
+		return nil, err
+	}
+	return answer.Data, nil
+}
+
+// withOwnInbox undoes [delivered] in a reply that describes a consumer to a reader.
+func withOwnInbox(name string, reply []byte) []byte {
+	for token, box := range inboxes(name) {
+		reply = bytes.ReplaceAll(reply, []byte(`"`+subjectDelivered+"."+name+"."+token+"."), []byte(`"`+box+"."))
+	}
+	return reply
 }
 
 // refusedConsumer refuses in the server's own words, which clients of JetStream know.

@@ -3,12 +3,18 @@ package bus
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/format/redact"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // PublishFindings publishes what the analyzer has found and what rules made of it, events whose types begin
@@ -25,6 +31,43 @@ func (b *Bus) PublishFindings(ctx context.Context, events []entropy.Event) error
 		messages = append(messages, m)
 	}
 	return b.PublishBatch(ctx, messages)
+}
+
+// RelayFindings runs relay, which calls [Bus.PublishFindings], until ctx ends. It restarts relay
+// after an error, and whenever the stream may have been lost. If refilled is not nil, the stream
+// is new: relay must begin with the oldest finding, and call refilled when it has caught up.
+func (b *Bus) RelayFindings(ctx context.Context, relay func(ctx context.Context, refilled func()) error) {
+	for pause := time.Duration(0); b.AwaitStart(ctx) && retry.Sleep(ctx, pause) == nil; pause = missAgain {
+		turn := b.current()
+		conf, _, err := b.streamConfigured(ctx, StreamEntropy)
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			b.miss()
+		}
+		if err != nil { // the status reports it
+			continue
+		}
+		relaying, stop := context.WithCancel(ctx)
+		go func() {
+			select {
+			case <-turn:
+				stop()
+			case <-relaying.Done():
+			}
+		}()
+		var refilled func()
+		if conf.Metadata[rebuilding] != "" {
+			refilled = sync.OnceFunc(func() {
+				if b.markRefilled(relaying, StreamEntropy) != nil {
+					stop()
+				}
+			})
+		}
+		if err := relay(relaying, refilled); err != nil && relaying.Err() == nil {
+			b.cfg.Logger.Error("cannot publish detected anomalies; retrying", "error", err)
+			_ = retry.Sleep(relaying, stallWait) // the loop checks ctx
+		}
+		stop()
+	}
 }
 
 // finding renders one of them. One that the server would refuse for its size is

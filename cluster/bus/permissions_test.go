@@ -49,7 +49,7 @@ func subjectsOf(name string) []string {
 		for _, verb := range []string{"$JS.ACK", "$JS.ACK.d.a", "$JS.FC", "$JS.FC.d.a"} {
 			s = append(s, fmt.Sprintf("%s.%s.mine.1", verb, t.name))
 		}
-		s = append(s, "consumers.make."+name+"."+t.name, "consumers.make."+name+"."+t.name+".mine")
+		s = append(s, "consumers.make."+name+"."+t.name, "consumers.make."+name+"."+t.name+".mine", "consumers.kept."+name+".INFO."+t.name+".mine")
 	}
 	slices.Sort(s)
 	return slices.Compact(s)

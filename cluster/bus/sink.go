@@ -87,7 +87,7 @@ func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
 func (s *Sink) load(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	s.heads, s.rebuilt = make(map[string]*head, len(factStreams)), 0
+	s.heads, s.rebuilt = make(map[string]*head, len(factStreams)), s.bus.cfg.Journal.Seq
 	for _, name := range factStreams {
 		stream, err := s.bus.js.Stream(ctx, name)
 		if err != nil {
@@ -231,7 +231,7 @@ func (s *Sink) mend(ctx context.Context, name string, last uint64) {
 }
 
 // settle says in the streams' metadata that they lack nothing any more, once they
-// have all that any of them had when they were looked at.
+// have all that the journal had at the start, and that any of them had when they were looked at.
 func (s *Sink) settle(ctx context.Context, seq uint64) error {
 	if seq < s.rebuilt {
 		return nil
@@ -240,13 +240,8 @@ func (s *Sink) settle(ctx context.Context, seq uint64) error {
 		if !h.rebuilding {
 			continue
 		}
-		conf, _, err := s.bus.streamConfigured(ctx, name)
-		if err != nil {
-			return busError("look up the stream "+name, err)
-		}
-		delete(conf.Metadata, rebuilding)
-		if _, err := s.bus.js.UpdateStream(ctx, conf); err != nil {
-			return busError("update the stream "+name, err)
+		if err := s.bus.markRefilled(ctx, name); err != nil {
+			return err
 		}
 		h.rebuilding = false
 	}

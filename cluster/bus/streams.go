@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/entropy-fabric/entropy"
 )
 
 // The subjects. A bare one is the control plane's word, or the producers' wish; one
@@ -41,8 +43,8 @@ const (
 	StreamEntropy         = "ENTROPY"
 )
 
-// rebuilding is the metadata of a stream of facts that may lack some: it was made
-// anew, and not all that the journal has was published since.
+// rebuilding is the metadata of a new stream that is not yet refilled from the journal or
+// the ledger.
 const rebuilding = "entropy_rebuilding"
 
 // stream is a stream as it should be.
@@ -169,8 +171,8 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 	want := b.streamConfig(s)
 	have, err := b.js.Stream(ctx, s.name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		if s.facts {
-			want.Metadata[rebuilding] = "yes"
+		if s.open {
+			want.Metadata[rebuilding], want.FirstSeq = "yes", b.firstSeq()
 		}
 		_, err = b.js.CreateStream(ctx, want)
 		return true, err
@@ -179,7 +181,7 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 		return false, err
 	}
 	old := have.CachedInfo().Config
-	want.Metadata = old.Metadata
+	want.Metadata, want.FirstSeq = old.Metadata, old.FirstSeq
 	if b.embedded == nil && !b.cfg.exactStore {
 		want.MaxBytes = min(want.MaxBytes, old.MaxBytes) // what there was room for
 	}
@@ -196,6 +198,26 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 		return false, nil
 	}
 	return false, err
+}
+
+// seqsPerGeneration is more than a stream holds between two failovers. Sequences stay exact in
+// JavaScript for 90,000 generations.
+const seqsPerGeneration = 100_000_000_000
+
+// firstSeq returns where a new stream starts; 0 is the server's default. After a failover or
+// restore it is above the old stream's sequences, so that a late acknowledgment matches no other
+// event, and a client that resumes at a sequence skips none.
+func (b *Bus) firstSeq() uint64 { return entropy.Generation(b.cfg.Journal.Epoch) * seqsPerGeneration }
+
+// markRefilled removes the mark rebuilding from a stream.
+func (b *Bus) markRefilled(ctx context.Context, name string) error {
+	conf, _, err := b.streamConfigured(ctx, name)
+	if err != nil {
+		return busError("look up the stream "+name, err)
+	}
+	delete(conf.Metadata, rebuilding)
+	_, err = b.js.UpdateStream(ctx, conf)
+	return busError("update the stream "+name, err)
 }
 
 // CommandConsumer returns the name of the consumer that the executors of a command

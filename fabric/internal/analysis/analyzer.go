@@ -57,11 +57,14 @@ func (e *Engine) analyzerStats() telemetry.AnalyzerStats {
 const busFollower = "bus.entropy"
 
 // publishFindings publishes what the analyzer records, until ctx ends: at least once,
-// continuing where it last stopped.
+// continuing where it last stopped. It refills a new stream from the ledger.
 func (e *Engine) publishFindings(ctx context.Context) {
-	if e.bus == nil || e.watch == nil && e.reflex == nil || !e.bus.AwaitStart(ctx) {
-		return
+	if e.bus != nil {
+		e.bus.RelayFindings(ctx, e.relayFindings)
 	}
+}
+
+func (e *Engine) relayFindings(ctx context.Context, refilled func()) error {
 	f := ledger.Follower{Source: e.ledger, Name: busFollower, Types: []string{analyzer.OwnPrefix}, Batch: 256, Logger: e.log,
 		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
 			if err := e.conf.Barrier(ctx); err != nil {
@@ -69,9 +72,13 @@ func (e *Engine) publishFindings(ctx context.Context) {
 			}
 			return e.bus.PublishFindings(ctx, ownFindings(rows))
 		}}
-	if err := f.Run(ctx); err != nil {
-		e.log.Error("cannot publish detected anomalies", "error", err)
+	if refilled != nil {
+		if err := e.ledger.Forget(ctx, busFollower); err != nil {
+			return err
+		}
+		f.Reached = func(uint64) { refilled() }
 	}
+	return f.Run(ctx)
 }
 
 // ownFindings returns the events that the analyzer or the rules recorded, except the analyzer's start.

@@ -92,7 +92,7 @@ func (e *Engine) DamageAlarms() (all []entropy.Alarm) {
 // forgetFollowers drops the cursors of disabled followers, which would keep old events for ever.
 func (e *Engine) forgetFollowers(ctx context.Context) error {
 	analyzer, rules := e.conf.Analyzer == nil, e.conf.NoRules
-	for name, off := range map[string]bool{live.CursorName: analyzer, reflex.Name: rules, busFollower: e.bus == nil || analyzer && rules} {
+	for name, off := range map[string]bool{live.CursorName: analyzer, reflex.Name: rules, busFollower: e.bus == nil} {
 		if !off {
 			continue
 		}

@@ -1,0 +1,180 @@
+// Package durable lets the durable consumers of the embedded NATS server outlive its streams,
+// which a failover or restore loses.
+//
+// A file holds each consumer's configuration and its bookmark: the ID of the event up to which
+// it has acknowledged everything. Sequence numbers would not do, because a refilled stream has
+// others. On a new stream, the consumer is recreated at once but held, so that its clients find
+// it and wait. When the stream is refilled, the consumer resumes after its bookmark.
+package durable
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// Config configures a [Keeper]. All fields are required.
+type Config struct {
+	File      string
+	JetStream jetstream.JetStream
+	Streams   []string // whose consumers are kept
+	// Refilled reports whether a stream has all earlier events again.
+	Refilled func(*jetstream.StreamInfo) bool
+	// EventID returns the ID of a message that a refill publishes again, and "" for any other.
+	EventID func(*jetstream.RawStreamMsg) string
+	// Barrier returns once the standby, if there is one, has the file.
+	Barrier func(context.Context) error
+	Logger  *slog.Logger
+}
+
+// Keeper is safe for concurrent use. It names a consumer by a key, STREAM.NAME.
+type Keeper struct {
+	cfg Config
+
+	mu      sync.Mutex // also serializes the changes of consumers on the server
+	records map[string]*record
+	saved   []byte // the content of the file
+}
+
+// record describes a consumer.
+type record struct {
+	Config   server.ConsumerConfig `json:"config"` // as its clients know it
+	Bookmark string                `json:"bookmark,omitempty"`
+	// StreamCreated tells a consumer that was lost with its stream from one that has expired.
+	StreamCreated time.Time `json:"stream_created"`
+
+	live  server.ConsumerConfig // on the server
+	floor uint64                // the sequence at which the bookmark was last looked up
+}
+
+// saveInterval is the age of the bookmarks. Events acknowledged since then are delivered again.
+const saveInterval = time.Second
+
+// Open reads the file. If it is unreadable, the keeper starts with the server's consumers.
+func Open(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg, records: make(map[string]*record)}
+	var stored map[string]record
+	if found, err := atomicfile.ReadJSON(cfg.File, &stored); found && err != nil {
+		cfg.Logger.Error("cannot read the list of durable NATS consumers; clients must recreate those that the server lacks", "file", cfg.File, "error", err)
+		return k
+	}
+	for key, r := range stored {
+		k.records[key] = &r
+	}
+	k.saved, _ = json.Marshal(k.records) // it was just decoded
+	return k
+}
+
+// Recover recreates the consumers of new streams, and adds those that the file lacks.
+func (k *Keeper) Recover(ctx context.Context) error {
+	keys := k.keys()
+	for _, name := range k.cfg.Streams {
+		stream, err := k.cfg.JetStream.Stream(ctx, name)
+		if err != nil {
+			return err
+		}
+		consumers := stream.ConsumerNames(ctx)
+		for consumer := range consumers.Name() {
+			keys = append(keys, name+"."+consumer)
+		}
+		if err := consumers.Err(); err != nil {
+			return err
+		}
+	}
+	slices.Sort(keys)
+	return k.refreshAll(ctx, slices.Compact(keys))
+}
+
+// Run saves the bookmarks and resumes held consumers, until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	for failing := false; retry.Sleep(ctx, saveInterval) == nil; {
+		err := k.refreshAll(ctx, k.keys())
+		for _, stream := range k.cfg.Streams {
+			err = errors.Join(err, k.resumeAll(ctx, stream))
+		}
+		if err != nil && !failing && ctx.Err() == nil {
+			k.cfg.Logger.Warn("cannot save or resume the durable NATS consumers; retrying", "error", err)
+		}
+		failing = err != nil
+	}
+}
+
+func (k *Keeper) keys() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Collect(maps.Keys(k.records))
+}
+
+func (k *Keeper) locked(f func() error) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return f()
+}
+
+func (k *Keeper) refreshAll(ctx context.Context, keys []string) (err error) {
+	for _, key := range keys {
+		if failed := k.locked(func() error { return k.refresh(ctx, key) }); failed != nil {
+			err = fmt.Errorf("consumer %s: %w", key, failed)
+		}
+	}
+	return errors.Join(err, k.locked(k.save))
+}
+
+// refresh makes the record of a consumer and the server agree. The caller holds the lock.
+func (k *Keeper) refresh(ctx context.Context, key string) error {
+	// The consumer comes first: if the stream is still the same afterward, the answer was about it.
+	info, err := k.call(ctx, "INFO."+key, nil)
+	missing := server.IsNatsErr(err, server.JSConsumerNotFoundErr)
+	if err != nil && !missing {
+		return err
+	}
+	name, _, _ := strings.Cut(key, ".")
+	stream, err := k.cfg.JetStream.Stream(ctx, name)
+	if err != nil {
+		return err
+	}
+	r, created := k.records[key], stream.CachedInfo().Created
+	switch {
+	case missing && r != nil && !r.StreamCreated.Equal(created):
+		if info, err = k.recreate(ctx, name, r); err != nil {
+			return err
+		}
+	case missing, info.Config.Durable == "", info.Config.InactiveThreshold == 0: // only the control plane's own never expire
+		delete(k.records, key)
+		return nil
+	case info.TimeStamp.Before(created) && r != nil && !r.StreamCreated.Equal(created):
+		return errors.New("its stream was just replaced")
+	case r == nil:
+		r = &record{Config: *info.Config}
+		k.records[key] = r
+	}
+	r.StreamCreated, r.live, r.Config = created, *info.Config, withStartOf(*info.Config, &r.Config)
+	return k.moveBookmark(ctx, stream, r, info)
+}
+
+// save writes the file if it has changed. The caller holds the lock.
+func (k *Keeper) save() error {
+	b, err := json.Marshal(k.records)
+	if err != nil || bytes.Equal(b, k.saved) {
+		return err
+	}
+	if err := atomicfile.Write(k.cfg.File, b, 0o600); err != nil {
+		return err
+	}
+	k.saved = b
+	return nil
+}
