@@ -136,7 +136,8 @@ func (c *Control) connectAnalysis(ctx context.Context) error {
 	if err := c.addRelay(outbox.Config{Name: "ledger", Sink: c.analysis.Sink(), Gather: 5 * relayGathers}); err != nil {
 		return err
 	}
-	return c.notifier.Connect(ctx, notices.Config{Service: c.Service(), Ledger: c.analysis.Ledger(), Secrets: c.vault.UsedBy, Logger: c.cfg.Logger})
+	return c.notifier.Connect(ctx, notices.Config{Service: c.Service(), Ledger: c.analysis.Ledger(), Secrets: c.vault.UsedBy,
+		Ready: c.ready, Logger: c.cfg.Logger})
 }
 
 // Entropy returns what the analyzer knows, without HTTP; nil when there is none.

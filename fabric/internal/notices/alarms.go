@@ -167,13 +167,21 @@ func describeFailover(e *entropy.Event) *alarm {
 		text: fmt.Sprintf("Failover: the control plane on %s has taken over from %s: %s", f.To, cmp.Or(f.From, "the old one"), f.Cause)}
 }
 
-// sendStatus sends each alarm of a status once a day, except those that followAlarms sends.
+// sendStatus sends each alarm of a status once a day, except those that followAlarms sends. That a
+// failover would not work is also sent whenever it recurs, so that a brief problem hides no later one.
 func (n *Notifier) sendStatus(ctx context.Context, status *entropy.Status, now time.Time) (err error) {
 	day := now.UTC().Format(time.DateOnly)
+	if status.Failover != nil && status.Failover.Ready {
+		n.readyAt = now
+	}
 	for _, a := range alarms.Of(status) {
+		key := alarms.Key(a)
+		if a.Kind == alarms.Failover {
+			key += fmt.Sprint(n.readyAt.UnixMilli())
+		}
 		if !slices.Contains([]string{alarms.Failing, alarms.Slow, alarms.Stuck, alarms.Restricted}, a.Kind) {
 			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", text: "Alarm: " + alarms.Line(a),
-				cause: day + "\x00" + alarms.Key(a), former: day + alarms.TextKey(a)}))
+				cause: day + "\x00" + key, former: day + alarms.TextKey(a)}))
 		}
 	}
 	return err

@@ -4,7 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -127,5 +131,39 @@ func TestAnUpgradeSendsNoAlarmAgain(t *testing.T) {
 	}
 	if poll(t, n, noon.AddDate(0, 0, 1), a); len(o.args) != 1 {
 		t.Errorf("on the next day: %v", o.args)
+	}
+}
+
+func TestEachLossOfTheStandbyIsSent(t *testing.T) {
+	n, o := alarmNotifier()
+	missing := alarms.New(alarms.Failover, "", "a failover would not work now")
+	for losses := 1; losses <= 3; losses++ {
+		now := noon.Add(time.Duration(losses) * time.Hour)
+		poll(t, n, now, missing)
+		poll(t, n, now.Add(pollInterval), missing)
+		if err := n.sendStatus(t.Context(), &entropy.Status{Failover: &entropy.FailoverStatus{Ready: true}}, now); err != nil || len(o.args) != losses {
+			t.Fatalf("after %d losses: %v, %v", losses, o.args, err)
+		}
+	}
+}
+
+func TestALastingOutageIsSentWithoutTheJournal(t *testing.T) {
+	var calls atomic.Int32
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
+	defer hook.Close()
+	t.Setenv("HOOK", hook.URL)
+	targets := map[string]notify.Target{"ops": {Kind: notify.Webhook, URL: "env:HOOK", Alarms: true},
+		"lab": {Kind: notify.Webhook, URL: "env:HOOK", Alarms: true, Tenants: []string{"lab"}}}
+	sender, err := notify.NewSender(notify.Config{Private: true, Targets: targets})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, o := &Notifier{conf: Config{Logger: slog.Default()}, targets: targets, sender: sender}, new(outage)
+	down := entropy.Errorf(entropy.CodeUnavailable, "the standby is gone")
+	want := []int32{0, 0, 0, 1, 1, 1, 1, 2}
+	for i, cause := range []error{down, nil, down, down, down, nil, down, down} {
+		if n.reportOutage(t.Context(), o, cause); calls.Load() != want[i] {
+			t.Fatalf("%d messages after poll %d, want %d", calls.Load(), i, want[i])
+		}
 	}
 }

@@ -47,6 +47,8 @@ type Ledger interface {
 type Config struct {
 	Service entropy.Service
 	Ledger  Ledger
+	// Ready returns why the control plane can record nothing now, or nil.
+	Ready func() error
 	// Secrets returns the values of the secrets that a job was given, and false if some are unknown.
 	Secrets func(j *entropy.Job) (values []string, complete bool)
 	Logger  *slog.Logger
@@ -61,7 +63,8 @@ type Notifier struct {
 	file    string
 	wake    chan struct{}
 
-	resave time.Time // when the file is written once more, so that a start looks at no job again; owned by Run
+	resave  time.Time // when the file is written once more, so that a start looks at no job again; owned by Run
+	readyAt time.Time // when a failover was last seen to be ready; owned by pollAlarms
 
 	mu     sync.Mutex
 	due    map[entropy.JobID]bool // jobs and arrays that may have ended
@@ -154,6 +157,7 @@ func (n *Notifier) Run(ctx context.Context) {
 	if n.wantsAlarms() {
 		all.Go(func() { n.followAlarms(ctx) })
 		all.Go(func() { n.pollAlarms(ctx) })
+		all.Go(func() { n.watchOutages(ctx) })
 	}
 	n.reportJobs(ctx)
 }

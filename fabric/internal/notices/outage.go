@@ -1,0 +1,48 @@
+package notices
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// outage is a time in which the control plane can record nothing, as when a pair without a
+// witness has lost its standby. It cannot record an action either, so this alarm is sent directly.
+type outage struct {
+	id   string          // "" while there is none
+	told map[string]bool // by target
+}
+
+func (n *Notifier) watchOutages(ctx context.Context) {
+	for o := new(outage); retry.Sleep(ctx, pollInterval) == nil; {
+		n.reportOutage(ctx, o, n.conf.Ready())
+	}
+}
+
+// reportOutage tells each target once of an outage that the previous call has seen too.
+func (n *Notifier) reportOutage(ctx context.Context, o *outage, cause error) {
+	switch {
+	case cause == nil:
+		*o = outage{}
+		return
+	case o.id == "":
+		*o = outage{entropy.NewID(), make(map[string]bool)}
+		return
+	}
+	e := entropy.AsError(cause)
+	text := oneLine("Alarm: "+alarms.Line(entropy.Alarm{Text: e.Message, Hint: e.Hint}), maxAlarm)
+	for name, t := range n.targets {
+		if !t.Alarms || !t.Serves("") || o.told[name] {
+			continue
+		}
+		m := message{command: CommandAlarm, cause: name + "\x00" + o.id}
+		task := &executor.Task{Order: entropy.ActionOrder{ActionID: m.id()}, Log: n.conf.Logger}
+		_, err := n.sender.Send(ctx, task, name, text, map[string]any{"kind": "outage"})
+		if o.told[name] = err == nil; err != nil && ctx.Err() == nil {
+			n.conf.Logger.Warn("cannot send the alarm about an outage; retrying", "target", name, "error", err)
+		}
+	}
+}
