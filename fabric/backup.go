@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
@@ -65,7 +66,7 @@ var notBackedUp = []string{
 	plane.ProbeFile, replica.KeptFolder, LedgerFile + ledgerdb.BadMark,
 	"lock", "lost+found", "worker/" + workerState,
 	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock",
-	orders.SpoolDir + "/lock", retention.ReserveFile,
+	orders.SpoolDir + "/lock", retention.ReserveFile, oldpair.File,
 }
 
 // Backup backs up a data directory, whose control plane may be at work, and notes there

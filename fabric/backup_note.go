@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
@@ -74,9 +75,13 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 	conf.Lost = func(ctx context.Context, dir string, gone []string) ([]string, error) {
 		return retention.LostFiles(ctx, dir, JournalFile, gone)
 	}
-	if pair, _ := plane.ReadRecord(conf.Dir); pair != nil && !pair.Leads() { // a damaged record is no reason to have no backup
+	pair, _ := plane.ReadRecord(conf.Dir) // a damaged record is no reason to have no backup
+	if pair != nil && !pair.Leads() {
 		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict,
 			"%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
+	}
+	if pair != nil {
+		conf.Pair = oldpair.Describe(pair)
 	}
 	res, err := backup.Take(ctx, conf)
 	if errors.Is(err, context.Canceled) {

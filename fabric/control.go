@@ -29,6 +29,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/history"
 	"github.com/entropy-fabric/entropy/fabric/internal/notices"
+	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/fabric/internal/traces"
@@ -125,6 +126,9 @@ func (c *ControlConfig) validate() error {
 func (c *ControlConfig) listen(ctx context.Context) (net.Listener, error) {
 	if c.pair != nil {
 		return c.pair.api, nil
+	}
+	if err := oldpair.Check(ctx, c.DataDir, c.Listen); err != nil {
+		return nil, err
 	}
 	l, err := listen(ctx, c.Listen)
 	if err != nil {
@@ -419,6 +423,7 @@ func (c *Control) Run(ctx context.Context) error {
 	} {
 		parts.Go(func() { run(ctx) })
 	}
+	parts.Go(func() { cancel(oldpair.Watch(ctx, c.cfg.DataDir)) })
 	defer func() {
 		cancel(nil)
 		parts.Wait()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -57,9 +58,37 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restoration, err er
 		if err := r.verify(ctx, path, files); err != nil {
 			return err
 		}
+		if err := noteOldPair(ctx, &conf, files); err != nil {
+			return err
+		}
 		return r.takeOver(ctx, path, files)
 	}))
 	return r, err
+}
+
+// unseenFailovers is how many generations the restore of a pair skips. The pair may have failed
+// over since its last backup, and workers accept only a generation above those they have seen.
+const unseenFailovers = 20
+
+// noteOldPair records the planes that the restored directory must not serve beside. It takes
+// them from all backups in the location, because the pair may be younger than the restored one.
+func noteOldPair(ctx context.Context, conf *RestoreConfig, files *backup.Restored) error {
+	all, err := conf.List(ctx)
+	if err != nil {
+		files.Warnings = append(files.Warnings, "cannot check whether the other backups are of a pair; make sure that no other control plane runs: "+err.Error())
+	}
+	var n oldpair.Note
+	for _, info := range append(all, files.Info) {
+		n.Add(info.Pair)
+	}
+	if pos, err := entropy.ParsePosition(files.Position); err == nil && len(n.Planes) > 0 {
+		files.Epoch = max(files.Epoch, pos.Epoch) + unseenFailovers*entropy.NextGeneration(0)
+	}
+	if at := n.Running(ctx); at != "" {
+		files.Warnings = append(files.Warnings, "the pair's control plane at "+at+" is still running, and may have newer data; "+
+			"the restored one will not start until that one is stopped")
+	}
+	return noteForStart(conf.Dir, oldpair.File, n)
 }
 
 // Drill restores a backup into a scratch directory below conf.Dir, verifies it and removes the

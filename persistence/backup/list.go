@@ -28,6 +28,8 @@ type Info struct {
 	Position  string    `json:"position"` // the journal has at least all up to there
 	Host      string    `json:"host"`
 	Version   string    `json:"version"` // of the program
+	// Pair identifies the control planes of the directory's synchronous pair, if it had one.
+	Pair string `json:"pair,omitempty"`
 	// Damaged is set by List if the backup's list of files is damaged. Only Name is reliable then.
 	Damaged bool `json:"damaged,omitempty"`
 }

@@ -43,6 +43,7 @@ type Config struct {
 	// Repair writes the backup's copies of damaged and missing files into Dir.
 	Repair  bool
 	Version string
+	Pair    string // see [Info]
 	// Progress is told now and then how much was read. Nil means that nobody is.
 	Progress func(bytes int64)
 	Now      func() time.Time // nil means time.Now
@@ -188,7 +189,7 @@ func about(ctx context.Context, conf *Config) (info Info, err error) {
 	}
 	host, _ := os.Hostname() // for people only
 	info = Info{At: conf.Now().UTC().Truncate(time.Millisecond), ClusterID: j.ClusterID(), Position: page.Next.String(), Host: host, Version: conf.Version}
-	info.Name = info.At.Format(stamp)
+	info.Name, info.Pair = info.At.Format(stamp), conf.Pair
 	return info, nil
 }
 

@@ -1,0 +1,192 @@
+// Package oldpair keeps a restored data directory from serving beside a control plane of the
+// pair that it was backed up from. That plane is newer, and is never told to stop.
+//
+// A backup records the pair's addresses and public key. A plane proves that key in the handshake
+// of a link, whether it serves or waits, so no other program at those addresses is mistaken for it.
+package oldpair
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// File holds the [Note] of a restored data directory.
+const File = "restored.json"
+
+// Note lists the planes that a restored directory must not serve beside.
+type Note struct {
+	Planes  []string `json:"planes,omitempty"`  // each as KEY@HOST:PORT
+	Started bool     `json:"started,omitempty"` // a start has found none of them
+}
+
+const (
+	// listenFor is how long the first start waits for a call. A plane calls its partner twice a second.
+	listenFor     = 2 * time.Second
+	probeInterval = time.Second
+	// strangerInterval applies to an address that something else has taken, such as the restored plane.
+	strangerInterval = time.Minute
+)
+
+// anonymous is the key with which links are opened and accepted. It gives no rights.
+func anonymous() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)) }
+
+// Describe returns what a backup records of a pair: its planes, separated by spaces.
+func Describe(r *plane.Record) string {
+	secret, _ := hex.DecodeString(r.Secret) // ReadRecord has checked it
+	key := hex.EncodeToString(link.PlaneKey(secret).Public().(ed25519.PublicKey))
+	var planes []string
+	for _, address := range []string{r.Address, r.Self} {
+		if address != "" {
+			planes = append(planes, key+"@"+address)
+		}
+	}
+	return strings.Join(planes, " ")
+}
+
+// Add adds the planes of a result of [Describe].
+func (n *Note) Add(pair string) {
+	n.Planes = append(n.Planes, strings.Fields(pair)...)
+	slices.Sort(n.Planes)
+	n.Planes = slices.Compact(n.Planes)
+}
+
+func parse(described string) (key ed25519.PublicKey, address string) {
+	text, address, _ := strings.Cut(described, "@")
+	key, _ = hex.DecodeString(text) // an invalid key matches no plane
+	return key, address
+}
+
+// Running returns the address of a plane that runs now, or "".
+func (n *Note) Running(ctx context.Context) string { return n.find(ctx, false) }
+
+// find returns the address of the first plane that answers. It tries each once, or until ctx ends.
+func (n *Note) find(ctx context.Context, repeat bool) (found string) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var probes sync.WaitGroup
+	var first sync.Once
+	for _, p := range n.Planes {
+		key, address := parse(p)
+		probes.Go(func() {
+			for {
+				c, err := link.Dial(ctx, address, anonymous(), key)
+				pause := probeInterval
+				if err == nil {
+					c.Close()
+					first.Do(func() { found = address; stop() })
+				} else if errors.Is(err, link.ErrStranger) {
+					pause = strangerInterval
+				}
+				if !repeat || retry.Sleep(ctx, pause) != nil {
+					return
+				}
+			}
+		})
+	}
+	probes.Wait()
+	return found
+}
+
+// caller returns the host of a plane that calls its partner at an address, or "". If no plane is
+// known, any link counts, and a witness cannot be told from a plane.
+func (n *Note) caller(ctx context.Context, address string) (string, error) {
+	if strings.HasSuffix(address, ":0") { // nobody knows the port
+		return "", nil
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+	if err != nil {
+		return "", entropy.Errorf(entropy.CodeUnavailable, "listen on %s: %v", address, err).WithHint("stop the old control plane first")
+	}
+	defer l.Close()
+	listening, stop := context.WithTimeout(ctx, listenFor)
+	defer stop()
+	hosts := make(chan string)
+	go (&link.Listener{Listener: l}).Serve(func(conn net.Conn) {
+		c, err := link.Accept(listening, conn, anonymous())
+		if err != nil {
+			return
+		}
+		defer c.Close()
+		if len(n.Planes) == 0 || slices.ContainsFunc(n.Planes, func(p string) bool { return isPlane(c, p) }) {
+			select {
+			case hosts <- conn.RemoteAddr().(*net.TCPAddr).IP.String():
+			case <-listening.Done():
+			}
+		}
+	})
+	select {
+	case host := <-hosts:
+		return host, nil
+	case <-listening.Done():
+		return "", ctx.Err()
+	}
+}
+
+func isPlane(c *link.Conn, described string) bool {
+	key, _ := parse(described)
+	return c.Is(append(make([]byte, ed25519.SeedSize), key...)) // Is uses only the public half
+}
+
+// Check returns an error if a plane of the old pair runs. Call it before listening on address.
+func Check(ctx context.Context, dir, address string) error {
+	n, err := note.Read[Note](dir, File)
+	if _, unusable := os.Stat(filepath.Join(dir, File)); n == nil || unusable != nil {
+		return nil //nolint:nilerr // it was not restored, or opening the directory reports the problem
+	}
+	if err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "cannot read %s: %v", filepath.Join(dir, File), err).
+			WithHint("make sure that no other control plane of this cluster runs, and remove the file")
+	}
+	if at := n.Running(ctx); at != "" {
+		return errRunning(dir, at)
+	}
+	if paired, _ := plane.ReadRecord(dir); n.Started || paired != nil { // an earlier release may have started and paired it
+		return nil
+	}
+	switch host, err := n.caller(ctx, address); {
+	case err != nil:
+		return err
+	case host != "" && len(n.Planes) == 0:
+		return entropy.Errorf(entropy.CodeConflict, "%s was restored from a backup, but a control plane or witness on %s still calls this address as part of a pair",
+			dir, host).WithHint("%s; stop the witness too until this one has started", advice)
+	case host != "":
+		return errRunning(dir, host)
+	}
+	n.Started = true
+	_ = note.Write(dir, File, n) // otherwise the next start listens again
+	return nil
+}
+
+// Watch returns an error as soon as a plane of the old pair runs, and nil when ctx ends.
+func Watch(ctx context.Context, dir string) error {
+	if n, _ := note.Read[Note](dir, File); n != nil { // Check has reported a damaged one
+		if at := n.find(ctx, true); at != "" {
+			return errRunning(dir, at)
+		}
+	}
+	<-ctx.Done()
+	return nil
+}
+
+const advice = "to keep the other control plane's data, run entropy standby --sync here with a new --data directory; " +
+	"to keep the restored data, stop the other one, move its data directory aside, and start this one again"
+
+func errRunning(dir, at string) error {
+	return entropy.Errorf(entropy.CodeConflict,
+		"%s was restored from a backup of a pair, and must not serve while that pair's control plane at %s is running", dir, at).WithHint(advice)
+}
