@@ -125,10 +125,15 @@ func (k *Keeper) resume(ctx context.Context, key string, streamCreated time.Time
 	if _, err := k.call(ctx, "RESET."+key, server.JSApiConsumerResetRequest{Seq: seq}); err != nil {
 		return err
 	}
-	var pause server.JSApiConsumerPauseRequest
-	if own := r.Config.PauseUntil; own != nil && !own.Equal(heldUntil) {
-		pause.PauseUntil = *own
+	// The server wakes a consumer when its pause runs out, but not when the pause is removed
+	// (updatePauseState in its consumer.go). So the end must still be ahead when it arrives.
+	for delay := 50 * time.Millisecond; ; delay *= 2 {
+		until := time.Now().Add(delay)
+		if own := r.Config.PauseUntil; own != nil && own.After(until) && !own.Equal(heldUntil) {
+			until = *own
+		}
+		if _, err := k.call(ctx, "PAUSE."+key, server.JSApiConsumerPauseRequest{PauseUntil: until}); err != nil || time.Now().Before(until) {
+			return err
+		}
 	}
-	_, err = k.call(ctx, "PAUSE."+key, pause)
-	return err
 }
