@@ -2,6 +2,8 @@ package fabric_test
 
 import (
 	"cmp"
+	"maps"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,7 +13,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -253,4 +257,35 @@ func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 		}
 	}
 	claim(map[string]string{"arch": "amd64", entropy.LabelSecrets: "yes"}, "new-", 8)
+}
+
+// After a restore, the stream of anomalies is refilled from the ledger.
+func TestARestoreRefillsTheAnomalies(t *testing.T) {
+	t.Parallel()
+	cfg := fabric.ControlConfig{DataDir: t.TempDir(), NoDiscovery: true, Bus: fabric.BusConfig{Listen: "127.0.0.1:0"}}
+	c, stop := runBusControl(t, cfg)
+	importAll(t, c.Ingest(), suppliers(), func(int) {})
+	settled(t, c.Entropy())
+	want := findings(t, c.Ingest())
+	published := func() bool {
+		missing := maps.Clone(want)
+		messages, _ := c.Bus().Read(t.Context(), bus.StreamEntropy, 0, math.MaxInt)
+		for _, m := range messages {
+			maps.DeleteFunc(missing, func(key string, _ int) bool { return strings.HasPrefix(key, m.ID+" ") })
+		}
+		return len(want) > 0 && len(missing) == 0 &&
+			!slices.ContainsFunc(c.Bus().Status(t.Context()).Streams, func(s bus.StreamStatus) bool { return s.Rebuilding })
+	}
+	await.Until(t, "the anomalies are published", published)
+	stop()
+	place := t.TempDir()
+	if _, err := fabric.Backup(t.Context(), cfg.DataDir, place, 0, "", nil); err != nil {
+		t.Fatal(err)
+	}
+	cfg.DataDir = t.TempDir()
+	if _, _, err := fabric.Restore(t.Context(), place, "", cfg.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	c, _ = runBusControl(t, cfg)
+	await.Until(t, "the anomalies are published again", published)
 }

@@ -235,7 +235,8 @@ func (l *lock) confirm(ctx context.Context) error {
 func (l *lock) exists(ctx context.Context, name string) error {
 	_, err := l.in.get(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) || l.me.ID == "" {
-		return entropy.Errorf(entropy.CodeConflict, "the lock on the backup location was lost: it expired, another control plane has taken over, or the disk was unmounted").
+		return entropy.Errorf(entropy.CodeConflict,
+			"the lock on the backup location was lost: another process took it after a timeout or failover, or the disk was unmounted").
 			WithHint("try again; if it recurs, check the clocks of the hosts that use the location")
 	}
 	return err

@@ -1,8 +1,8 @@
-package fabric_test
+package durable_test
 
 import (
 	"fmt"
-	"maps"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -11,13 +11,14 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
-	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
+
+func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
 func dialViewer(t *testing.T, servers, token string) jetstream.JetStream {
 	t.Helper()
@@ -33,7 +34,7 @@ func dialViewer(t *testing.T, servers, token string) jetstream.JetStream {
 	return js
 }
 
-// A subscriber that keeps running gets every event, through a failover and the failover back.
+// A subscriber that keeps running gets every event, through a failover, the failover back and a restore.
 func TestASubscriberFollowsAPair(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -70,49 +71,11 @@ func TestASubscriberFollowsAPair(t *testing.T) {
 		}
 		old.Restart()
 	}
-}
-
-// After a restore, the stream of anomalies is refilled from the ledger, and has its consumers.
-func TestARestoreRefillsTheAnomalies(t *testing.T) {
-	t.Parallel()
-	cfg := fabric.ControlConfig{DataDir: t.TempDir(), NoDiscovery: true, Bus: fabric.BusConfig{Listen: "127.0.0.1:0"}}
-	c, stop := runBusControl(t, cfg)
-	must := func(_ any, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	admin, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: secret(t, c, fabric.AdminTokenFile)})
-	must(nil, err)
-	token, err := admin.CreateToken(t.Context(), entropy.TokenSpec{Role: entropy.RoleViewer, Name: "screen"})
-	must(nil, err)
-	admin.CloseIdle()
-	importAll(t, c.Ingest(), suppliers(), func(int) {})
-	settled(t, c.Entropy())
-	readAll := func(consumer jetstream.Consumer, err error) {
-		t.Helper()
-		must(nil, err)
-		missing := findings(t, c.Ingest())
-		if len(missing) == 0 {
-			t.Fatal("there are no anomalies")
-		}
-		got := make(chan string, 10_000)
-		consuming, err := consumer.Consume(func(m jetstream.Msg) { got <- m.Headers().Get("ce-id") })
-		must(nil, err)
-		defer consuming.Stop()
-		for len(missing) > 0 {
-			id := await.Value(t, "an anomaly", got)
-			maps.DeleteFunc(missing, func(key string, _ int) bool { return strings.HasPrefix(key, id+" ") })
-		}
-	}
-	readAll(dialViewer(t, c.BusURL(), token.Token).CreateConsumer(t.Context(), bus.StreamEntropy, jetstream.ConsumerConfig{Durable: "c", MaxAckPending: -1}))
-	stop()
-	place := t.TempDir()
-	must(fabric.Backup(t.Context(), cfg.DataDir, place, 0, "", nil))
-	cfg.DataDir = t.TempDir()
-	_, _, err = fabric.Restore(t.Context(), place, "", cfg.DataDir)
-	must(nil, err)
-	c, _ = runBusControl(t, cfg)
-	readAll(dialViewer(t, c.BusURL(), token.Token).Consumer(t.Context(), bus.StreamEntropy, "c")) // it has acknowledged nothing
+	bed.Sh("entropy backup --data a --to nas")
+	second.Kill()
+	first.Kill()
+	bed.Sh("mv a a.old && entropy restore nas --data a")
+	first.Restart()
+	bed.Until("entropy submit --hold --id restored -- true")
+	await.Until(t, "the event after the restore", func() bool { _, ok := seen.Load("job:restored"); return ok })
 }
