@@ -40,8 +40,9 @@ type GroupJob struct {
 
 // Group is a batch that is accepted or refused as a whole, with its arrays laid out.
 type Group struct {
-	Principal string   // of the new jobs; "" means the caller
-	Lineage   *Lineage // of the new jobs
+	// Principal and Lineage are for a service's own use. This package neither sets nor reads them.
+	Principal string
+	Lineage   *Lineage
 
 	Jobs   []GroupJob
 	Arrays []*Array                    // in the order of the submissions

@@ -41,7 +41,7 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "priority is missing").WithHint(`send {"priority": 10}`)
 	}
 	op := entropy.Operation{ID: body.ID, Reason: body.Reason}
-	if err := checkOperation(op); err != nil {
+	if err := cmp.Or(checkOperation(op), s.mayPrioritize(r.Context(), *body.Priority)); err != nil {
 		return err
 	}
 	j, err := s.conf.Service.Prioritize(r.Context(), id, *body.Priority, op)
@@ -67,6 +67,11 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 	}
 	if err := cmp.Or(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
+	}
+	if body.Verb == entropy.VerbPrioritize {
+		if err := s.mayPrioritize(r.Context(), body.Priority); err != nil {
+			return err
+		}
 	}
 	if len(body.IDs) == 0 {
 		if err := ownTenant(r.Context(), &body.Filter.Tenant); err != nil {

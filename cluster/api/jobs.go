@@ -28,6 +28,8 @@ type submitChecker interface {
 	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)
 }
 
+var _ submitChecker = (*entropy.Client)(nil)
+
 // submit accepts one job (201 when it is new, 200 when it existed with the same
 // spec, else the error of that job) or a batch (200 with one result per job).
 func (s *Server) submit(w *response, r *http.Request) error {
@@ -46,9 +48,12 @@ func (s *Server) submit(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "the body has both jobs and the fields of a single job").
 			WithHint(`send {"spec": …} for one job, or {"jobs": […]} for several`)
 	case single:
-		return submitOne(w, r, body, submit)
+		return s.submitOne(w, r, body, submit)
 	}
 	if err := checkBatch("jobs", len(body.Jobs)); err != nil {
+		return err
+	}
+	if err := s.confineJobs(r.Context(), body.Jobs); err != nil {
 		return err
 	}
 	results, err := submit(r.Context(), body.Jobs)
@@ -58,11 +63,16 @@ func (s *Server) submit(w *response, r *http.Request) error {
 	return answer(w, http.StatusOK, entropy.SubmitResults{Results: results})
 }
 
-func submitOne(w *response, r *http.Request, body submitBody, submit func(context.Context, []entropy.Submission) ([]entropy.SubmitResult, error)) error {
+type submitFunc func(context.Context, []entropy.Submission) ([]entropy.SubmitResult, error)
+
+func (s *Server) submitOne(w *response, r *http.Request, body submitBody, submit submitFunc) error {
 	if body.Spec == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "spec is missing").WithHint(`send {"spec": {"command": ["echo", "hello"]}}`)
 	}
 	subs := []entropy.Submission{{ID: body.ID, IdempotencyKey: body.IdempotencyKey, Spec: *body.Spec, Array: body.Array, Hold: body.Hold, Atomic: body.Atomic}}
+	if err := s.confineJobs(r.Context(), subs); err != nil {
+		return err
+	}
 	results, err := submit(r.Context(), subs)
 	if err != nil {
 		return err

@@ -20,6 +20,9 @@ func (s *Server) createSchedule(w *response, r *http.Request) error {
 	if err := checkOperation(body.Operation); err != nil {
 		return err
 	}
+	if err := s.confineSchedule(r.Context(), &body.Schedule); err != nil {
+		return err
+	}
 	info, err := s.conf.Service.CreateSchedule(r.Context(), body.Schedule, body.Operation)
 	if err != nil {
 		return err
@@ -39,7 +42,10 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "a schedule cannot be renamed").WithHint("leave out the field name")
 	}
 	change.Name = name
-	if err := checkOperation(body.Operation); err != nil {
+	if err = checkOperation(body.Operation); err == nil && change.HasWork() {
+		err = s.confineSchedule(r.Context(), &change)
+	}
+	if err != nil {
 		return err
 	}
 	updater, ok := s.conf.Service.(entropy.ScheduleUpdater)

@@ -1,5 +1,5 @@
 // Package rights has the rules on what belongs to whom. Admission applies them to new jobs, and
-// the HTTP API to what it shows.
+// the HTTP API to what it accepts and shows.
 //
 // The names of users and the IDs of jobs can be reused, so no rule trusts a name alone.
 package rights
@@ -48,7 +48,11 @@ func NotFound(tenant, kind, id string) error {
 
 // CheckTenant returns an error if who is confined to another tenant.
 func CheckTenant(who entropy.Principal, tenant string) error {
-	if within := who.Within(); within != "" && tenant != within {
+	switch within := who.Within(); {
+	case within == "" || tenant == within:
+	case who.Role == entropy.RoleJob:
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: job %s and its children belong to its tenant %s, not %.64s", who.Name, within, tenant)
+	default:
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %.64s", within, tenant).
 			WithHint("omit the tenant, or ask an admin to move you: entropy user set NAME --tenant %.64s", tenant)
 	}

@@ -135,11 +135,12 @@ func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error 
 // MayPrioritize refuses a user or an actor a priority above their limit. An operator may exceed it.
 func (g *Gate) MayPrioritize(ctx context.Context, priority int) error {
 	r, err := g.Begin(ctx, false)
-	if err == nil && r.who.Role == entropy.RoleJob {
-		err = r.actor.CheckChildPriority(priority)
-	}
-	if err != nil || r.who.Within() == "" {
+	if err != nil {
 		return err
 	}
-	return g.Policy().CheckPriority(r.who.Within(), priority)
+	return r.submitter().CheckPriority(g.Policy(), priority)
+}
+
+func (r *Request) submitter() rights.Submitter {
+	return rights.Submitter{Who: r.who, Actor: r.actor, Find: r.gate.Jobs.Find}
 }

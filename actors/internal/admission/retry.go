@@ -127,10 +127,10 @@ func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	if err := rights.CheckOwner(r.who, x.Spec); err != nil {
 		return entropy.AsError(err).WithHint("retry it without --setup, --project and --env")
 	}
-	if err := hiddenError(slices.DeleteFunc(hidden, func(name string) bool { _, given := x.Changes.Env[name]; return given })); err != nil {
+	if err := rights.HiddenError(slices.DeleteFunc(hidden, func(name string) bool { _, given := x.Changes.Env[name]; return given })); err != nil {
 		return err
 	}
-	if err := noneHidden(x.Changes.Env); err != nil || x.Array == nil {
+	if err := rights.NoneHidden(x.Changes.Env); err != nil || x.Array == nil {
 		return err
 	}
 	return r.checkInheritedCode(x)

@@ -5,10 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/format/redact"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -21,19 +19,24 @@ type Submission struct {
 // Admit checks the submissions of a call. A missing permission refuses the whole call. Other
 // problems are in the ticket of the submission that has them.
 func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submission, error) {
-	admitted, reached := make([]Submission, len(subs)), map[entropy.JobID]bool{"": true}
+	subs = slices.Clone(subs)
+	for i := range subs {
+		if err := r.inherit(&subs[i]); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.submitter().Confine(ctx, subs); err != nil {
+		return nil, err
+	}
+	admitted := make([]Submission, len(subs))
 	for i := range subs {
 		admitted[i].Submission = subs[i]
 		sub := &admitted[i].Submission
-		sub.Spec.Tenant = cmp.Or(sub.Spec.Tenant, r.who.Within())
 		// Only a retry sets these labels. With the first, a job would stand for a member of an array.
 		sub.Spec.Labels = withLabel(withLabel(sub.Spec.Labels, entropy.LabelRetryOf, ""), labelRetriedBy, "")
 		if r.action && len(sub.Spec.Secrets) > 0 { // permission to request an action is not permission to read a secret
 			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
 				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
-		}
-		if err := cmp.Or(r.inherit(sub), noneHidden(sub.Spec.Env), r.checkReferences(ctx, &sub.Spec, subs, reached)); err != nil {
-			return nil, err
 		}
 		ticket, err := r.issue(ctx, r.who, &sub.Spec, &Ticket{owner: r.owner, lineage: r.lineage}, !r.dryRun || r.action)
 		if err != nil {
@@ -84,61 +87,6 @@ func (g *Gate) checkNotify(ctx context.Context, spec *entropy.JobSpec) error {
 		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
 	}
 	return g.CheckNotify(ctx, spec)
-}
-
-// noneHidden refuses environment variables that were copied from another user's job.
-func noneHidden(env map[string]string) error {
-	var hidden []string
-	for name, value := range env {
-		if value == redact.Hidden {
-			hidden = append(hidden, name)
-		}
-	}
-	return hiddenError(hidden)
-}
-
-func hiddenError(names []string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	slices.Sort(names)
-	return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s is hidden because another user set it", strings.Join(names, ", ")).
-		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
-}
-
-// checkReferences refuses a spec that names a job out of the caller's reach. Reached has the jobs that have passed.
-func (r *Request) checkReferences(ctx context.Context, spec *entropy.JobSpec, call []entropy.Submission, reached map[entropy.JobID]bool) error {
-	if r.who.Within() == "" {
-		return nil
-	}
-	for _, d := range append([]entropy.Dependency{{Job: spec.RetryOf}}, spec.After[:min(len(spec.After), entropy.MaxAfter)]...) {
-		if reached[d.Job] {
-			continue
-		}
-		j, err := r.gate.Jobs.Find(ctx, d.Job)
-		switch missing := entropy.ErrorCode(err) == entropy.CodeNotFound; {
-		case err != nil && !missing:
-			return err
-		case missing && creates(call, d.Job): // an existing job is never the caller's by name alone
-		case r.who.Role == entropy.RoleJob && (missing || j.ID != r.actor.ID && !j.DescendsFrom(r.actor)):
-			return entropy.Errorf(entropy.CodeNotFound, "job %.64s is not a descendant of job %s, whose token makes this request", d.Job, r.actor.ID)
-		case missing || j.TenantName() != r.who.Within():
-			return rights.NotFound(r.who.Within(), "job", string(d.Job))
-		}
-		reached[d.Job] = true
-	}
-	return nil
-}
-
-// creates reports whether an ID names a submission of a call, or a member of one, as in prep.1.
-func creates(call []entropy.Submission, id entropy.JobID) bool {
-	dot := strings.LastIndexByte(string(id), '.')
-	for i := range call {
-		if sub := &call[i]; sub.ID == id || dot > 0 && sub.ID == id[:dot] && sub.Array != nil {
-			return true
-		}
-	}
-	return false
 }
 
 // inherit gives an actor's child its parent's tenant, and refuses one that would have more rights.

@@ -1,0 +1,46 @@
+package api
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// The control plane's admission applies the same rules, but Config.Service may be any service.
+
+func (s *Server) submitter(ctx context.Context) rights.Submitter {
+	return rights.Submitter{Who: entropy.PrincipalFrom(ctx), Actor: callingJob(ctx), Find: s.conf.Service.Job}
+}
+
+// confineJobs fills in the tenant of submissions, and refuses those that the caller may not make.
+func (s *Server) confineJobs(ctx context.Context, subs []entropy.Submission) error {
+	err := s.submitter(ctx).Confine(ctx, subs)
+	for i := 0; i < len(subs) && err == nil; i++ {
+		if spec := &subs[i].Spec; len(spec.Secrets) > 0 && s.conf.Secrets != nil {
+			err = s.conf.Secrets.Check(ctx, spec)
+		}
+	}
+	return err
+}
+
+// confineSchedule is confineJobs for the job or action of a schedule.
+func (s *Server) confineSchedule(ctx context.Context, x *entropy.ScheduleSpec) error {
+	if len(x.Action) > 0 {
+		return rights.CheckAuthor(entropy.PrincipalFrom(ctx), x)
+	}
+	subs := []entropy.Submission{{Spec: x.Job}}
+	err := s.confineJobs(ctx, subs)
+	x.Job = subs[0].Spec
+	return err
+}
+
+// mayPrioritize refuses a priority above the caller's limit.
+func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
+	if entropy.PrincipalFrom(ctx).Within() == "" { // the service need not have a policy
+		return nil
+	}
+	policy, err := s.conf.Service.Policy(ctx)
+	return cmp.Or(err, s.submitter(ctx).CheckPriority(&policy, priority))
+}

@@ -1,0 +1,101 @@
+package rights
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+)
+
+// Submitter is a caller that submits jobs.
+type Submitter struct {
+	Who   entropy.Principal
+	Actor *entropy.Job // required if Who is a job token: its job
+	Find  func(context.Context, entropy.JobID) (*entropy.Job, error)
+}
+
+// Confine fills in the tenant of each submission. It refuses the call if one of them uses a
+// tenant, a secret, a variable or a job that the submitter may not use.
+func (s Submitter) Confine(ctx context.Context, call []entropy.Submission) error {
+	reached := map[entropy.JobID]bool{"": true}
+	for i := range call {
+		spec := &call[i].Spec
+		spec.Tenant = cmp.Or(spec.Tenant, s.Who.Within())
+		if err := cmp.Or(NoneHidden(spec.Env), s.checkReferences(ctx, spec, call, reached), CheckOwner(s.Who, spec)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckPriority refuses a user or an actor a priority above their limit. An operator may exceed it.
+func (s Submitter) CheckPriority(policy *entropy.Policy, priority int) error {
+	if s.Who.Role == entropy.RoleJob {
+		if err := s.Actor.CheckChildPriority(priority); err != nil {
+			return err
+		}
+	}
+	if s.Who.Within() == "" {
+		return nil
+	}
+	return policy.CheckPriority(s.Who.Within(), priority)
+}
+
+// NoneHidden refuses environment variables that were copied from another user's job.
+func NoneHidden(env map[string]string) error {
+	var hidden []string
+	for name, value := range env {
+		if value == redact.Hidden {
+			hidden = append(hidden, name)
+		}
+	}
+	return HiddenError(hidden)
+}
+
+// HiddenError returns the error that asks for the values of hidden variables, or nil if there are none.
+func HiddenError(names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s is hidden because another user set it", strings.Join(names, ", ")).
+		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
+}
+
+// checkReferences refuses a spec that names a job out of the caller's reach. Reached has the jobs that have passed.
+func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, call []entropy.Submission, reached map[entropy.JobID]bool) error {
+	if s.Who.Within() == "" {
+		return nil
+	}
+	for _, d := range append([]entropy.Dependency{{Job: spec.RetryOf}}, spec.After[:min(len(spec.After), entropy.MaxAfter)]...) {
+		if reached[d.Job] {
+			continue
+		}
+		j, err := s.Find(ctx, d.Job)
+		switch missing := entropy.ErrorCode(err) == entropy.CodeNotFound; {
+		case err != nil && !missing:
+			return err
+		case missing && creates(call, d.Job): // an existing job is never the caller's by name alone
+		case s.Who.Role == entropy.RoleJob && (missing || j.ID != s.Actor.ID && !j.DescendsFrom(s.Actor)):
+			return entropy.Errorf(entropy.CodeNotFound, "job %.64s is not a descendant of job %s, whose token makes this request", d.Job, s.Actor.ID)
+		case missing || j.TenantName() != s.Who.Within():
+			return NotFound(s.Who.Within(), "job", string(d.Job))
+		}
+		reached[d.Job] = true
+	}
+	return nil
+}
+
+// creates reports whether an ID names a submission of a call, or a member of one, as in prep.1.
+func creates(call []entropy.Submission, id entropy.JobID) bool {
+	dot := strings.LastIndexByte(string(id), '.')
+	for i := range call {
+		if sub := &call[i]; sub.ID == id || dot > 0 && sub.ID == id[:dot] && sub.Array != nil {
+			return true
+		}
+	}
+	return false
+}
