@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -28,6 +29,7 @@ type batch struct {
 	variables map[string]string // the SLURM_ variables
 	login     bool              // the script is for a login shell of Bash
 	files     batchFiles
+	enclosing string // see workspace.Enclosing
 
 	stop    chan struct{} // ends watchBatch
 	watcher sync.WaitGroup
@@ -39,6 +41,19 @@ const (
 	// earliestWarning gives a script time to install its handler for the signal of --signal.
 	earliestWarning = 5 * time.Second
 )
+
+var errOrphaned = errors.New("its working directory was deleted with the attempt of the job that it belonged to, so its files are lost; " +
+	"let that job wait for this one, or use sbatch --ship")
+
+// orphaned reports whether the run is in the directory of another job's attempt that has ended.
+func (b *batch) orphaned() bool {
+	return b.enclosing != "" && errors.Is(unix.Access(b.enclosing, unix.F_OK), fs.ErrNotExist)
+}
+
+// failOrphan describes the end of an orphaned run. Another attempt would have no directory.
+func failOrphan(c *entropy.Completion) {
+	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, errOrphaned.Error(), true
+}
 
 // inCopy reports whether the run is a batch job in a copy of the submitter's directory.
 func (r *run) inCopy() bool {
@@ -52,7 +67,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	if a.Spec.Batch == nil {
 		return nil
 	}
-	state := &batch{job: r.batchJob(), stop: make(chan struct{})}
+	state := &batch{job: r.batchJob(), enclosing: workspace.Enclosing(a.Spec.Cwd), stop: make(chan struct{})}
 	state.variables = r.slurmVariables(&state.job)
 	program, err := r.e.ownFile(&r.item.As)
 	if err == nil {
@@ -69,6 +84,9 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	r.mu.Unlock()
 	if a.Guest() {
 		return nil
+	}
+	if state.orphaned() {
+		return errOrphaned
 	}
 	if err := r.item.As.Do(func() error { return r.openBatchFiles(b) }); err != nil {
 		return err
@@ -269,7 +287,8 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 	return nil
 }
 
-// watchBatch follows the output files, sends the signal of --signal, and stops a job that asks to be requeued.
+// watchBatch follows the output files, sends the signal of --signal, and stops a job that is
+// orphaned or asks to be requeued.
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
@@ -288,6 +307,9 @@ func (r *run) watchBatch() {
 		}
 		if r.batch.job.WantsRequeue() {
 			r.e.watch.Stop(r.item.Assignment.AssignmentID, entropy.ReasonPreempt)
+		}
+		if r.batch.orphaned() {
+			r.e.watch.Stop(r.item.Assignment.AssignmentID, entropy.ReasonArtifact)
 		}
 		r.batch.files.follow()
 	}
@@ -314,5 +336,8 @@ func (r *run) endBatch(c *entropy.Completion) {
 	}
 	if err := r.batch.files.close(); err != nil && c.Outcome == entropy.OutcomeSucceeded {
 		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonArtifact, cut("its output file is incomplete: "+err.Error())
+	}
+	if r.batch.orphaned() && c.Outcome != "" && c.Reason != entropy.ReasonCancel && c.Reason != entropy.ReasonSuperseded {
+		failOrphan(c)
 	}
 }

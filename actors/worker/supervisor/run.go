@@ -161,6 +161,9 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case r.item.Stopped != "":
 		c.Outcome, c.Reason = stopped(r.item.Stopped), r.item.Stopped
 		return
+	case r.batch != nil && r.batch.orphaned():
+		failOrphan(c)
+		return
 	case r.reason != "": // stopped before it began
 		c.Outcome, c.Reason, c.Message = stopped(r.reason), r.reason, ""
 		return

@@ -25,6 +25,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
+// workDir is where workspaces are, below the state directory.
+const workDir = "work"
+
 // scratchDir is the working directory of an assignment, in its workspace.
 const scratchDir = "scratch"
 
@@ -57,7 +60,7 @@ func OpenRoot(state string) (*Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Root{path: filepath.Join(abs, "work"), temps: newTemps(abs), owners: map[entropy.AssignmentID]Owner{}}
+	r := &Root{path: filepath.Join(abs, workDir), temps: newTemps(abs), owners: map[entropy.AssignmentID]Owner{}}
 	if err := os.MkdirAll(r.path, 0o700); err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}

@@ -63,6 +63,11 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 			err = nil
 		}
 	}
+	if err == nil && b.outer != nil && !spec.Batch.Copy {
+		// The removal of this attempt's TMPDIR tells a child in its directory that the attempt has
+		// ended. A worker would keep an empty one for reuse.
+		_ = submit.ChangeCounter(b.a, "sbatch", func(*uint64) (uint64, error) { return 0, nil }) // one that is gone or changed is not kept either
+	}
 	if err != nil {
 		return err
 	}
@@ -140,7 +145,7 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 		spec.Exclude = append(spec.Exclude, w.Worker)
 	}
 	if b.anyAttempt(spec.Dir.Path) != spec.Dir.Path {
-		b.a.Notef("warning: the job runs in the temporary directory of job %s; its files are lost if that job ends or restarts first. "+
+		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first. "+
 			"Wait for it, or add --ship", cli.JobRef(b.outer))
 		return
 	}
