@@ -127,9 +127,10 @@ type Config struct {
 	Orders action.Orders
 	// OnlyCommands limits Orders to these commands. Nil means all.
 	OnlyCommands []string
-	// User returns the current role and tenant of a user, or false if they were removed. It must
-	// not block. Nil means that users keep the rights with which they made their jobs and schedules.
-	User func(name string) (entropy.Principal, bool)
+	// User returns the current role and tenant of a recorded principal such as "person:alice", and the zero
+	// value for one that is no user. It reports false for a removed user or a revoked token. It must
+	// not block. Nil means that owners keep the rights with which they made their jobs and schedules.
+	User func(principal string) (entropy.Principal, bool)
 	// CheckSecrets returns an error if a job's stored secrets do not exist. Nil means that they are not checked.
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
 	// CheckNotify returns why a job's target cannot be notified. Nil means that there are no targets.

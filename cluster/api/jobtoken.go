@@ -33,8 +33,8 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 		return ctx, err
 	}
 	submitted := j
-	if name, person := rights.User(j.Principal); person && j.Spec.Array != nil {
-		if owner, _ := s.conf.Auth.User(name); !owner.Since.IsZero() { // the member may be newer than its owner's namesake
+	if j.Spec.Array != nil {
+		if owner, _ := s.conf.Auth.User(j.Principal); !owner.Since.IsZero() { // the member may be newer than its owner's namesake
 			if submitted, err = rights.Submitted(ctx, s.conf.Service, j); err != nil {
 				return ctx, err
 			}

@@ -116,20 +116,24 @@ func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.Sch
 	return x, err
 }
 
-// pauseSchedulesOf pauses the schedules that a token's user may no longer run. Their next firing
+// pauseSchedulesOf pauses the schedules that a token's holder may no longer run. Their next firing
 // would do the same, but the admin should see it now.
 func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) error {
-	if t.Role != entropy.RolePerson {
+	holder := entropy.Principal{Role: t.Role, Name: t.ID}
+	if t.Role == entropy.RolePerson {
+		holder.Name = t.Name
+	} else if t.Role != entropy.RoleAdmin { // no other token can create schedules
 		return nil
 	}
-	who, exists := s.conf.Auth.User(t.Name)
-	op := entropy.Operation{Reason: "user " + t.Name + " was removed"}
+	owner := holder.String()
+	who, exists := s.conf.Auth.User(owner)
+	op := entropy.Operation{Reason: rights.Describe(owner) + " was removed"}
 	if exists {
-		op.Reason = "user " + t.Name + " may no longer run it"
+		op.Reason = rights.Describe(owner) + " may no longer run it"
 	}
 	all, err := s.conf.Service.Schedules(ctx)
 	for i := range all {
-		if x := &all[i]; x.Author().Principal == who.String() && !x.Paused && (!exists || rights.CheckAuthor(who, &x.ScheduleSpec) != nil) {
+		if x := &all[i]; x.Author().Principal == owner && !x.Paused && (!exists || rights.CheckAuthor(who, &x.ScheduleSpec) != nil) {
 			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), entropy.SchedulePause, op)
 			if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
 				return err

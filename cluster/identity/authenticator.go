@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Config of an [Authenticator]. The zero value works.
@@ -207,11 +208,18 @@ func holder(t entropy.Token) entropy.Principal {
 	return entropy.Principal{Role: t.Role, Name: t.ID}
 }
 
-// User returns the current role and tenant of a user, and false if there is none of this name or
-// they were removed. A user whose token has expired is not removed.
-func (a *Authenticator) User(name string) (entropy.Principal, bool) {
+// User returns the current role and tenant of a recorded principal such as "person:alice", and the
+// zero value for one that is no user. It reports false for an unknown or removed user, and for a
+// revoked shared token. An expired token is not revoked.
+func (a *Authenticator) User(principal string) (entropy.Principal, bool) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+	name, person := rights.User(principal)
+	if !person {
+		role, id, _ := strings.Cut(principal, ":")
+		t := a.tokens[id]
+		return entropy.Principal{}, !t.Revoked || string(t.Role) != role
+	}
 	var newest entropy.Token
 	for _, t := range a.tokens {
 		if t.Role == entropy.RolePerson && t.Name == name && !t.CreatedAt.Before(newest.CreatedAt) {

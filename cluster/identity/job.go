@@ -57,14 +57,12 @@ func (a *Authenticator) AdmitJob(ctx context.Context, j *entropy.Job) (context.C
 	return context.WithValue(ctx, jobKey{}, j), a.checkOwner(j)
 }
 
-// checkOwner returns an error if the user who submitted j was removed, or may no longer submit
+// checkOwner returns an error if the user or token that submitted j was removed, or may no longer submit
 // to its tenant. A user who was added later under the same name is not its owner.
 func (a *Authenticator) checkOwner(j *entropy.Job) error {
-	name, ok := rights.User(j.Principal)
-	if !ok {
-		return nil
-	}
-	if who, ok := a.User(name); ok && rights.Is(who, j.Principal, j.CreatedAt) && rights.CheckOwner(who, &j.Spec) == nil && a.hadToken(name, j.CreatedAt) {
+	name, person := rights.User(j.Principal)
+	who, ok := a.User(j.Principal)
+	if ok && (!person || rights.Is(who, j.Principal, j.CreatedAt) && rights.CheckOwner(who, &j.Spec) == nil && a.hadToken(name, j.CreatedAt)) {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s",

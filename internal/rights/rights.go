@@ -19,6 +19,14 @@ func User(principal string) (name string, ok bool) {
 	return strings.CutPrefix(principal, string(entropy.RolePerson)+":")
 }
 
+// Describe names a recorded user or shared token in a message.
+func Describe(principal string) string {
+	if name, ok := User(principal); ok {
+		return "user " + name
+	}
+	return "token " + principal
+}
+
 // Is reports whether who is the principal that was recorded at a time, and not a later user of that name.
 func Is(who entropy.Principal, principal string, at time.Time) bool {
 	return who.String() == principal && !at.Before(who.Since)

@@ -25,7 +25,7 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 			return false
 		}
 		if !maps.Equal(old.Spec.Env, j.Spec.Env) {
-			if own := owns(ctx, records, who, j); !own || len(old.Spec.Env) == 0 {
+			if own, _ := Owns(ctx, records, who, j); !own || len(old.Spec.Env) == 0 {
 				return own
 			}
 		}
@@ -35,7 +35,8 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
 	_, fired := j.Spec.Env[entropy.EnvFiredBy]
 	if _, person := User(j.Principal); !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && person {
-		return owns(ctx, records, who, j)
+		own, _ := Owns(ctx, records, who, j)
+		return own
 	}
 	// Earlier releases recorded the schedule, or whoever fired it, in place of its author. The
 	// job may be older than the current author's definition.
@@ -46,12 +47,13 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 	return err == nil && Is(who, x.Author().Principal, x.Author().At) && !j.CreatedAt.Before(x.Author().At)
 }
 
-func owns(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) bool {
+// Owns reports whether who is the owner of a job, and not a later user of that name. It is false after an error.
+func Owns(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) (bool, error) {
 	if own := Is(who, j.Principal, j.CreatedAt); !own || who.Since.IsZero() {
-		return own
+		return own, nil
 	}
 	j, err := Submitted(ctx, records, j)
-	return err == nil && Is(who, j.Principal, j.CreatedAt)
+	return err == nil && Is(who, j.Principal, j.CreatedAt), err
 }
 
 // Submitted returns a job whose creation time is when j was submitted: j itself, or the array

@@ -31,7 +31,7 @@ type Gate struct {
 	LeaseTTL time.Duration
 
 	// These may be nil; see actors.Config.
-	User         func(name string) (entropy.Principal, bool)
+	User         func(principal string) (entropy.Principal, bool)
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
 	CheckNotify  func(ctx context.Context, spec *entropy.JobSpec) error
 }
@@ -84,14 +84,13 @@ func (g *Gate) request(who entropy.Principal) *Request {
 }
 
 // current returns the rights that a principal, as recorded at a time, has now. It reports false
-// for a user who has been removed. Other principals are not confined.
+// for a removed user or a revoked token. Only users are confined.
 func (g *Gate) current(principal string, at time.Time) (entropy.Principal, bool) {
-	name, person := rights.User(principal)
-	if !person || g.User == nil {
+	if g.User == nil {
 		return entropy.Principal{}, true
 	}
-	who, ok := g.User(name)
-	return who, ok && rights.Is(who, principal, at)
+	who, ok := g.User(principal)
+	return who, ok && (who.Role != entropy.RolePerson || rights.Is(who, principal, at))
 }
 
 // forAction makes the call with the rights of the user who requested an action.

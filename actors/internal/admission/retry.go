@@ -63,14 +63,11 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 // ownerOf returns the rights of a job's owner, and whether they could still submit it.
 func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (entropy.Principal, bool, error) {
 	who, ok := r.gate.current(j.Principal, j.CreatedAt)
-	if ok && !who.Since.IsZero() {
-		first, err := rights.Submitted(ctx, &r.records, j)
-		if err != nil {
-			return who, false, err
-		}
-		ok = rights.Is(who, j.Principal, first.CreatedAt)
+	if !ok || who.Role != entropy.RolePerson {
+		return who, ok, nil
 	}
-	return who, ok && rights.CheckOwner(who, &j.Spec) == nil, nil
+	ok, err := rights.Owns(ctx, &r.records, who, j)
+	return who, ok && rights.CheckOwner(who, &j.Spec) == nil, err
 }
 
 // restartGrowth returns by how much the queue grows if an unfinished job or array is canceled and

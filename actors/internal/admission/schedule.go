@@ -40,9 +40,10 @@ func (g *Gate) AdmitSchedule(ctx context.Context, s *entropy.ScheduleSpec) error
 func (g *Gate) BeginFiring(s *entropy.Schedule) (*Request, error) {
 	author := s.Author()
 	who, ok := g.current(author.Principal, author.At)
-	name, person := rights.User(author.Principal)
+	_, person := rights.User(author.Principal)
 	if !ok || rights.CheckAuthor(who, &s.ScheduleSpec) != nil {
-		return nil, entropy.Errorf(entropy.CodeForbidden, "user %s, who owns schedule %s, was removed or may no longer run it", name, s.Name).
+		return nil, entropy.Errorf(entropy.CodeForbidden, "%s, who owns schedule %s, was removed or may no longer run it",
+			rights.Describe(author.Principal), s.Name).
 			WithHint("take it over with: entropy schedule resume %s/%s", s.Tenant(), s.Name)
 	}
 	r := g.request(who)

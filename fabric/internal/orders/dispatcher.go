@@ -24,7 +24,7 @@ type Config struct {
 	Dir     string // the data directory
 	Journal *journal.Journal
 	Tokens  *enroll.Tokens
-	User    func(name string) (entropy.Principal, bool) // see actors.Config
+	User    func(principal string) (entropy.Principal, bool) // see actors.Config
 	Logger  *slog.Logger
 	// Barrier returns once the standby of a pair has everything that was written.
 	Barrier func(context.Context) error

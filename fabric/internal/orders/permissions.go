@@ -67,8 +67,8 @@ func (d *Dispatcher) forRequester(handle executor.Handler) executor.Handler {
 }
 
 func (d *Dispatcher) stillAllowed(a *entropy.Action) bool {
-	if name, person := rights.User(a.Principal); person {
-		who, ok := d.conf.User(name)
+	if _, person := rights.User(a.Principal); person {
+		who, ok := d.conf.User(a.Principal)
 		return ok && rights.Requested(who, a) && d.MayAsk(who, a.Spec.Command) == nil
 	}
 	role, id, _ := strings.Cut(a.Principal, ":")

@@ -1,0 +1,31 @@
+package identity_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+)
+
+// proves S-1: an actor's token ends with its owner's, and a namesake does not revive it
+func TestJobOfRevokedOwner(t *testing.T) {
+	submitted := time.Unix(1000, 0)
+	user := func(id, name string, after time.Duration, revoked bool) entropy.Token {
+		return entropy.Token{ID: id, Role: entropy.RolePerson, Name: name, Level: entropy.RoleOperator, CreatedAt: submitted.Add(after), Revoked: revoked}
+	}
+	a := identity.NewAuthenticator(identity.Config{})
+	a.Set([]entropy.Token{
+		user("1", "renewed", -time.Minute, false), user("2", "renewed", time.Minute, false),
+		user("3", "reused", -time.Minute, true), user("4", "reused", time.Minute, false), // earlier releases set no Since
+		{ID: "live", Role: entropy.RoleAdmin}, {ID: "revoked", Role: entropy.RoleAdmin, Revoked: true},
+	})
+	for owner, want := range map[string]bool{
+		"person:renewed": true, "person:reused": false, "person:unknown": false,
+		"admin:live": true, "admin:revoked": false, "admin:executor": true, "schedule:revoked": true,
+	} {
+		if _, err := a.AdmitJob(t.Context(), &entropy.Job{ID: "j", Principal: owner, CreatedAt: submitted}); (err == nil) != want {
+			t.Errorf("job of %s: %v; want admitted: %t", owner, err, want)
+		}
+	}
+}
