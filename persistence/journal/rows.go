@@ -212,14 +212,30 @@ type Failures struct {
 // Failures returns the jobs that failed at or after since, in groups, the newest first. It
 // leaves out the jobs and arrays in except. An empty tenant means all tenants.
 func (r *Reader) Failures(ctx context.Context, tenant string, since time.Time, except []entropy.JobID) (all []Failures, err error) {
-	ids, err := json.Marshal(append([]entropy.JobID{}, except...))
+	retried := make(map[entropy.JobID]time.Time, len(except))
+	for _, id := range except {
+		retried[id] = time.UnixMilli(math.MaxInt64)
+	}
+	return r.UnretriedFailures(ctx, tenant, since, retried)
+}
+
+// UnretriedFailures is like [Reader.Failures], but omits a job or array only if it existed at the
+// time of its retry. A later one has taken the ID of a pruned job.
+func (r *Reader) UnretriedFailures(ctx context.Context, tenant string, since time.Time, retried map[entropy.JobID]time.Time) (all []Failures, err error) {
+	millis := make(map[entropy.JobID]int64, len(retried))
+	for id, at := range retried {
+		millis[id] = at.UnixMilli()
+	}
+	ids, err := json.Marshal(millis)
 	if err != nil {
 		return nil, err
 	}
-	const sql = `SELECT tenant, name, array, count(*), id, max(finished_ms) FROM (
-			SELECT j.tenant, j.name, j.id, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j INDEXED BY %s
+	const sql = `WITH retry AS MATERIALIZED (SELECT CAST(key AS TEXT) AS old, value AS ms FROM json_each(?3))
+		SELECT tenant, name, array, count(*), id, max(finished_ms) FROM (
+			SELECT j.tenant, j.name, j.id, j.created_ms, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j INDEXED BY %s
 			WHERE j.state = 'failed' AND j.state NOT IN ('assigned', 'running') AND j.finished_ms >= ?1 AND ?2 IN ('', j.tenant))
-		WHERE id NOT IN (SELECT value FROM json_each(?3)) AND array NOT IN (SELECT value FROM json_each(?3))
+		LEFT JOIN retry own ON own.old = id LEFT JOIN retry whole ON whole.old = array
+		WHERE ifnull(own.ms < created_ms, 1) AND ifnull(whole.ms < created_ms, 1)
 		GROUP BY tenant, array, CASE array WHEN '' THEN name END ORDER BY 6 DESC, id`
 	err = r.with(ctx, func(c *conn) error {
 		index, err := failureIndex(ctx, c, since)

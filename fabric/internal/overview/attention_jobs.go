@@ -139,7 +139,7 @@ func (s *survey) failures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	groups, err := s.conf.Journal.Failures(ctx, s.tenant, since, retried)
+	groups, err := s.conf.Journal.UnretriedFailures(ctx, s.tenant, since, retried)
 	listed := 0
 	for _, g := range groups {
 		key := failurePrefix + g.Tenant + "/" + g.Name
@@ -174,8 +174,8 @@ func failureTitle(j *entropy.Job, n int64) string {
 	return fmt.Sprintf("%s failed %d times", jobTitle(j), n)
 }
 
-// retriedSince returns the jobs and arrays that were retried at or after a time.
-func (o *Overview) retriedSince(ctx context.Context, since time.Time) ([]entropy.JobID, error) {
+// retriedSince returns the jobs and arrays that were retried at or after a time, and when.
+func (o *Overview) retriedSince(ctx context.Context, since time.Time) (map[entropy.JobID]time.Time, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	next, err := o.conf.Journal.EachRetried(ctx, since, o.position, func(old entropy.JobID, at time.Time) { o.retried[old] = at })
@@ -184,5 +184,5 @@ func (o *Overview) retriedSince(ctx context.Context, since time.Time) ([]entropy
 	}
 	o.position = next
 	maps.DeleteFunc(o.retried, func(_ entropy.JobID, at time.Time) bool { return at.Before(since) })
-	return slices.Collect(maps.Keys(o.retried)), nil
+	return maps.Clone(o.retried), nil
 }
