@@ -99,6 +99,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		case *entropy.Action:
 			before, _ := batch[i].Before.(*entropy.Action)
 			s.actions.ActionChanged(before, state)
+			s.disk.ActionChanged(before, state)
 			acts = append(acts, state)
 			continue
 		case *entropy.DeadLetter:

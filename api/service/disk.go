@@ -33,8 +33,8 @@ type DiskUsage struct {
 
 	Messages int64 `json:"messages"` // and replies
 	Records  int64 `json:"records"`  // the specs and results of jobs, and users' unfinished actions, beyond 4 KiB each
-	// Unpruned is the size of the messages and records of jobs whose files were deleted. It is not
-	// part of Total, but the journal holds it until the jobs are pruned.
+	// Unpruned is the size of the messages and records of jobs whose files were deleted, and of
+	// finished actions. It is not part of Total, but the journal holds it until they are pruned.
 	Unpruned int64 `json:"unpruned"`
 
 	// Largest are the jobs and arrays that store most, the largest first.

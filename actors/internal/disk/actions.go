@@ -9,7 +9,7 @@ import (
 )
 
 // A user's action request counts like a job's spec. An action has no files to delete, so it
-// leaves the total when it ends.
+// leaves the total when it ends, and awaits a prune together with its results.
 
 func requestCharge(id entropy.ActionID, envelope []byte) *specCharge {
 	return &specCharge{id: entropy.JobID(entropy.Entity(entropy.KindAction, string(id))), record: max(0, int64(len(envelope))-freeRecord)}
@@ -17,7 +17,33 @@ func requestCharge(id entropy.ActionID, envelope []byte) *specCharge {
 
 // ChargeAction charges a user's request. Call done when it is recorded or refused, whatever the error.
 func (s Manager) ChargeAction(ctx context.Context, id entropy.ActionID, envelope []byte) (done func(), err error) {
-	return s.hold(ctx, entropy.PrincipalFrom(ctx).Within(), requestCharge(id, envelope), "the action", false)
+	x := requestCharge(id, envelope)
+	x.grows = true
+	return s.hold(ctx, entropy.PrincipalFrom(ctx).Within(), x, "the action", false)
+}
+
+// endedSize returns what a user's finished action takes in the journal, and 0 for any other or nil.
+func endedSize(a *entropy.Action) int64 {
+	if a == nil || !a.State.Terminal() {
+		return 0
+	}
+	if _, person := rights.User(a.Principal); !person {
+		return 0
+	}
+	results := len(a.Result)
+	for i := range a.Attempts {
+		if late := a.Attempts[i].LateResult; late != nil {
+			results += len(*late)
+		}
+	}
+	return requestCharge(a.ID, a.Request).record + max(0, int64(results)-freeRecord)
+}
+
+// ActionChanged counts a committed end or result, which is never refused. It does not block.
+func (s Manager) ActionChanged(before, a *entropy.Action) {
+	if n := endedSize(a) - endedSize(before); n > 0 && !s.limits(a.Tenant).none() {
+		s.accounts.account(a.Tenant).ended.Add(n)
+	}
 }
 
 func (m *measurement) actions(ctx context.Context, tenant string) error {
@@ -25,11 +51,8 @@ func (m *measurement) actions(ctx context.Context, tenant string) error {
 		if err != nil {
 			return err
 		}
-		switch _, person := rights.User(a.Principal); {
-		case !person:
-		case a.State.Terminal():
-			m.Unpruned += requestCharge(a.ID, a.Request).record
-		default:
+		m.Unpruned += endedSize(a)
+		if _, person := rights.User(a.Principal); person && !a.State.Terminal() {
 			m.addSpec(requestCharge(a.ID, a.Request))
 		}
 	}

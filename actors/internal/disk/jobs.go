@@ -51,6 +51,7 @@ func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy
 type specCharge struct {
 	id     entropy.JobID
 	record int64
+	grows  bool             // a result that the total does not count may follow
 	inputs map[string]int64 // sizes by hash
 }
 
@@ -66,7 +67,7 @@ func (c *usage) addSpec(x *specCharge) {
 
 // write returns the charge as a write. A job that runs also needs space left for its results.
 func (x *specCharge) write(runs bool, then func(*account)) write {
-	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0,
+	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0 || x.grows,
 		needs: func(c *usage) int64 {
 			n := max(0, x.record-c.specs[x.id])
 			for hash, size := range x.inputs {

@@ -40,7 +40,8 @@ func (l limits) check(c *usage, w *write) error {
 			WithHint("see what uses the space with: entropy files usage --tenant %s", l.tenant)
 	case l.disk > 0 && w.journaled && c.Unpruned > max(l.disk, entropy.MaxMailboxBytes):
 		// Otherwise a tenant could fill the disk by sending and deleting in turn.
-		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: the journal still holds %s of messages and records that tenant %s deleted",
+		return entropy.Errorf(entropy.CodeTooLarge,
+			"disk quota exceeded: the journal still holds %s of finished actions, and of messages and records that tenant %s deleted",
 			human.Size(c.Unpruned), l.tenant).
 			WithHint("ask an operator to prune them, or to raise the limit: entropy tenant set %s --max-disk %dM", l.tenant, 2*c.Unpruned>>20)
 	case l.storage > 0 && w.newWork && c.produced() >= l.storage:

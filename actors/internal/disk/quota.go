@@ -39,6 +39,8 @@ type account struct {
 	// results is the size of the results that were committed since count was last updated. The
 	// committer adds to it, and must not wait for the lock.
 	results atomic.Int64
+	// ended is the same for finished actions.
+	ended atomic.Int64
 }
 
 func (q *accounts) account(tenant string) *account {
@@ -95,6 +97,7 @@ func (s *Service) charge(ctx context.Context, tenant string, w write) error {
 	defer a.Unlock()
 	if a.count != nil {
 		a.count.Records += a.results.Swap(0)
+		a.count.Unpruned += a.ended.Swap(0)
 	}
 	if a.count == nil || s.cfg.Now().After(a.freshUntil) && limits.check(a.count, &w) != nil {
 		if err := s.remeasure(ctx, tenant, a); err != nil {
@@ -112,6 +115,7 @@ func (s *Service) remeasure(ctx context.Context, tenant string, a *account) erro
 	began := s.cfg.Now()
 	a.count = nil
 	a.results.Store(0)
+	a.ended.Store(0)
 	count, err := s.measure(context.WithoutCancel(ctx), tenant, a.staged) // the next caller needs it too
 	if err != nil {
 		return err
