@@ -3,7 +3,6 @@ package actors
 import (
 	"cmp"
 	"context"
-	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -243,7 +242,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
 	labelRetry(&next.Spec, old.Job(new(entropy.ArrayTally)).OriginalArray())
 	if u.rerun {
-		unlabelRetry(&next.Spec)
+		labelRetry(&next.Spec, "")
 	}
 	if next.Spec.After, err = c.dependencies(ctx, u, old.Spec.After); err != nil {
 		return err
@@ -277,7 +276,7 @@ func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, after
 	spec := retried(old)
 	spec.After, spec.Array = after, member
 	if u.rerun {
-		unlabelRetry(&spec)
+		labelRetry(&spec, "")
 	}
 	ticket, err := c.request.AdmitRetry(ctx, admission.Retry{Old: old, Array: u.whole, Changes: u.changes, Spec: &spec})
 	if err != nil {
@@ -303,23 +302,9 @@ func (c *cloning) rewire(after []entropy.Dependency, pruned []entropy.JobID) []e
 	return out
 }
 
-// labelRetry marks the spec of a retry of an array or of its member.
+// labelRetry marks the spec of a retry of an array or of its member. With "", it starts a new chain of retries.
 func labelRetry(spec *entropy.JobSpec, original entropy.JobID) {
-	if _, has := spec.Labels[entropy.LabelRetryOf]; original == "" || !has && len(spec.Labels) >= entropy.MaxLabels {
-		return
-	}
-	labels := make(map[string]string, len(spec.Labels)+1)
-	maps.Copy(labels, spec.Labels)
-	labels[entropy.LabelRetryOf] = string(original)
-	spec.Labels = labels
-}
-
-// unlabelRetry makes a spec the first of a new chain of retries.
-func unlabelRetry(spec *entropy.JobSpec) {
-	spec.Labels = maps.Clone(spec.Labels)
-	if delete(spec.Labels, entropy.LabelRetryOf); len(spec.Labels) == 0 {
-		spec.Labels = nil
-	}
+	spec.Labels = admission.WithLabel(spec.Labels, entropy.LabelRetryOf, string(original))
 }
 
 // newest returns the member whose current job was created last.

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // By whose account jobs run, see [Config.RunAs]. Any other value is the name of an account.
@@ -114,7 +115,7 @@ func (a *accounts) of(job *entropy.Assignment) runas.Account {
 // person returns the account of who submitted a job, or the zero Account if they have none
 // here. A name at the control plane is never that of a system account.
 func (a *accounts) person(submitter string) runas.Account {
-	name, ok := strings.CutPrefix(submitter, string(entropy.RolePerson)+":")
+	name, ok := rights.User(submitter)
 	if !ok {
 		return runas.Account{}
 	}

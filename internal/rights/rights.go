@@ -54,6 +54,9 @@ func NotFound(tenant, kind, id string) error {
 		WithHint("users can access only their own tenant; operators can access all tenants")
 }
 
+// Tenant returns the tenant of a job with this spec.
+func Tenant(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }
+
 // CheckTenant returns an error if who is confined to another tenant.
 func CheckTenant(who entropy.Principal, tenant string) error {
 	switch within := who.Within(); {
@@ -84,7 +87,7 @@ func CheckOwner(who entropy.Principal, spec *entropy.JobSpec) error {
 	if who.Level == entropy.RoleViewer {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: user %s has role viewer and cannot submit jobs", who.Name)
 	}
-	tenant := cmp.Or(spec.Tenant, entropy.DefaultTenant)
+	tenant := Tenant(spec)
 	if err := CheckTenant(who, tenant); err != nil {
 		return err
 	}

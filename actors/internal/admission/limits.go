@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Reserve refuses new jobs that exceed their tenants' limits on priority, storage and queued jobs.
@@ -59,15 +60,15 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 		if t := tickets[id]; t != nil {
 			jobs += t.extra
 		}
-		if policy.Tenants[tenantOf(spec)].MaxQueued > 0 {
-			claims = append(claims, claim{id, tenantOf(spec), jobs})
+		if policy.Tenants[rights.Tenant(spec)].MaxQueued > 0 {
+			claims = append(claims, claim{id, rights.Tenant(spec), jobs})
 		}
 		if last != nil && spec.Array != nil && arrayOf(last) == arrayOf(spec) && reflect.DeepEqual(last.Project, spec.Project) {
 			return // members share their files, which may be many
 		}
-		last, err = spec, policy.CheckPriority(tenantOf(spec), spec.Priority)
+		last, err = spec, policy.CheckPriority(rights.Tenant(spec), spec.Priority)
 		if r.dryRun {
-			unchecked[tenantOf(spec)] = append(unchecked[tenantOf(spec)], spec)
+			unchecked[rights.Tenant(spec)] = append(unchecked[rights.Tenant(spec)], spec)
 		} else if err == nil {
 			var settle func()
 			settle, err = r.gate.Disk.ChargeJob(ctx, id, spec, lines[arrayOf(spec)])
@@ -112,7 +113,7 @@ func lineSizes(g *entropy.Group) (byArray map[entropy.JobID]int64, byTenant map[
 	for i := range g.Jobs {
 		spec := &g.Jobs[i].Spec
 		byArray[arrayOf(spec)] += disk.LineSize(spec)
-		byTenant[tenantOf(spec)] += disk.LineSize(spec)
+		byTenant[rights.Tenant(spec)] += disk.LineSize(spec)
 	}
 	return byArray, byTenant
 }

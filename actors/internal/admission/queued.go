@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // Queued counts the waiting jobs of tenants. A job counts from its admission, so that concurrent
@@ -46,7 +47,7 @@ func (q *Queued) JobChanged(before, j *entropy.Job) {
 
 // ArrayChanged follows a commit: the members that are not created yet wait too.
 func (q *Queued) ArrayChanged(before, a *entropy.Array) {
-	q.record(claim{a.ID, tenantOf(&a.Spec), a.Unmade() - before.Unmade()})
+	q.record(claim{a.ID, rights.Tenant(&a.Spec), a.Unmade() - before.Unmade()})
 }
 
 // Counts returns the waiting jobs by tenant.

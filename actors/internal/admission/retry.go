@@ -52,7 +52,7 @@ func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	if caller == owner {
 		caller = ""
 	}
-	x.Spec.Labels = withLabel(x.Spec.Labels, labelRetriedBy, caller)
+	x.Spec.Labels = WithLabel(x.Spec.Labels, labelRetriedBy, caller)
 	t, err := r.issue(ctx, who, x.Spec, &Ticket{owner: owner, extra: restartGrowth(x.Old) - 1}, true)
 	if err != nil {
 		return nil, err
@@ -83,8 +83,8 @@ func restartGrowth(j *entropy.Job) int {
 	return 1
 }
 
-// withLabel returns labels with one of them set if it fits, or removed if value is "". It does not modify its argument.
-func withLabel(labels map[string]string, key, value string) map[string]string {
+// WithLabel returns labels with one of them set if it fits, or removed if value is "". It does not modify its argument.
+func WithLabel(labels map[string]string, key, value string) map[string]string {
 	if labels[key] == value {
 		return labels
 	}

@@ -33,7 +33,7 @@ func (r *Request) Admit(ctx context.Context, subs []entropy.Submission) ([]Submi
 		admitted[i].Submission = subs[i]
 		sub := &admitted[i].Submission
 		// Only a retry sets these labels. With the first, a job would stand for a member of an array.
-		sub.Spec.Labels = withLabel(withLabel(sub.Spec.Labels, entropy.LabelRetryOf, ""), labelRetriedBy, "")
+		sub.Spec.Labels = WithLabel(WithLabel(sub.Spec.Labels, entropy.LabelRetryOf, ""), labelRetriedBy, "")
 		if r.action && len(sub.Spec.Secrets) > 0 { // permission to request an action is not permission to read a secret
 			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
 				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
@@ -104,7 +104,7 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 		return entropy.Errorf(entropy.CodeConflict, "job %s is being canceled, and cannot submit more jobs", parent.ID)
 	case len(r.lineage.Ancestors) > entropy.MaxDepth:
 		return entropy.Errorf(entropy.CodeTooLarge, "job %s is %d levels below its root, which is the limit; it cannot submit jobs", parent.ID, entropy.MaxDepth)
-	case tenantOf(spec) != parent.TenantName():
+	case rights.Tenant(spec) != parent.TenantName():
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the children of job %s belong to its tenant %s, not %.64s",
 			parent.ID, parent.TenantName(), spec.Tenant)
 	case spec.Console != nil && r.who.Role == entropy.RoleJob:
@@ -126,5 +126,3 @@ func (r *Request) inherit(sub *entropy.Submission) error {
 	}
 	return entropy.Errorf(entropy.CodeTooLarge, "the array has %d members, but an actor can submit at most %d in one array", sub.Array.Len(), entropy.MaxArray)
 }
-
-func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }

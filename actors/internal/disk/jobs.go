@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 const (
@@ -45,8 +46,6 @@ func jobOrArray(id entropy.JobID, spec *entropy.JobSpec) entropy.JobID {
 	return id
 }
 
-func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }
-
 // specCharge is the space that a new job, array or schedule takes.
 type specCharge struct {
 	id     entropy.JobID
@@ -82,11 +81,11 @@ func (x *specCharge) write(runs bool, then func(*account)) write {
 // the sum of their [LineSize]. Call done when the job is recorded or refused, whatever the error.
 func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec, lines int64) (done func(), err error) {
 	done = func() {}
-	if s.limits(tenantOf(spec)).none() {
+	if s.limits(rights.Tenant(spec)).none() {
 		return done, nil
 	}
 	x := &specCharge{id: jobOrArray(id, spec), record: specSize(spec) + lines, inputs: s.inputSizes(spec)}
-	return s.hold(ctx, tenantOf(spec), x, "the job", true)
+	return s.hold(ctx, rights.Tenant(spec), x, "the job", true)
 }
 
 // hold counts a charge, also in a new measurement, until done is called.
@@ -113,7 +112,7 @@ func (s *Service) hold(ctx context.Context, tenant string, x *specCharge, what s
 // CheckJob returns the error that ChargeJob would return for one or more jobs of a tenant, and
 // charges nothing. Inputs that are not uploaded yet count with the size that the spec states.
 func (s Manager) CheckJob(ctx context.Context, lines int64, specs ...*entropy.JobSpec) error {
-	tenant := tenantOf(specs[0])
+	tenant := rights.Tenant(specs[0])
 	if s.limits(tenant).none() {
 		return nil
 	}
@@ -135,7 +134,7 @@ func (s Manager) CheckJob(ctx context.Context, lines int64, specs ...*entropy.Jo
 
 // ChargeInputs charges only the inputs of a spec, for a schedule.
 func (s Manager) ChargeInputs(ctx context.Context, spec *entropy.JobSpec) error {
-	done, err := s.hold(ctx, tenantOf(spec), &specCharge{inputs: s.inputSizes(spec)}, "the job", false)
+	done, err := s.hold(ctx, rights.Tenant(spec), &specCharge{inputs: s.inputSizes(spec)}, "the job", false)
 	done()
 	return err
 }

@@ -88,7 +88,7 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		if source, err = s.jobs.Find(ctx, original); err != nil {
 			return nil, err
 		}
-		// Anybody can set the label, and a newer array may have the ID of the pruned original.
+		// Earlier releases let anybody set the label, and a newer array may have the ID of the pruned original.
 		if source.Array == nil || source.TenantName() != tenant || rights.Newer(source, retry) {
 			return nil, Gone(d.Job)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 func refused(format string, args ...any) error {
@@ -104,7 +105,7 @@ func (p *Policy) AllowsDirectory(dir string) bool {
 
 func (p *Policy) checkUser(a *entropy.Assignment) error {
 	tenant := cmp.Or(a.Spec.Tenant, entropy.DefaultTenant)
-	name, person := strings.CutPrefix(a.Submitter, string(entropy.RolePerson)+":")
+	name, person := rights.User(a.Submitter)
 	if p.Users == nil || anyMatch(p.Users, "tenant:"+tenant) || person && anyMatch(p.Users, name) {
 		return nil
 	}

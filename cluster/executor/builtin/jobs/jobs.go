@@ -44,6 +44,8 @@ type Config struct {
 	Poll time.Duration
 }
 
+var _ dryRunner = (*entropy.Client)(nil)
+
 // dryRunner is a [Service] that can check jobs without creating them, as a control plane and its client can.
 type dryRunner interface {
 	CheckSubmit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error)

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // record is a job as Slurm sees it, or several members of an array that have not started.
@@ -101,7 +102,7 @@ func (r *record) batch() *entropy.Batch { return cmp.Or(r.Spec.Batch, &entropy.B
 
 // person returns the name of the Entropy user who submitted the job, or "" for a shared token.
 func (r *record) person() string {
-	if name, ok := strings.CutPrefix(r.Principal, string(entropy.RolePerson)+":"); ok {
+	if name, ok := rights.User(r.Principal); ok {
 		return name
 	}
 	return ""
