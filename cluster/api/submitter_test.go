@@ -33,7 +33,7 @@ func TestCustomServiceIsConfined(t *testing.T) {
 	send(olga, "POST /v1/jobs", `{"id": "theirs", "spec": `+job+`}}`, 201)
 	send(ann, "POST /v1/jobs", `{"id": "mine", "spec": `+job+`}}`, 201)
 	send(ann, "GET /v1/jobs/mine", "", 200, "blue")
-	send(ann, "POST /v1/schedules", schedule+job+`}}}`, 201, "blue")
+	send(ann, "POST /v1/schedules", schedule+job+`}}}`, 200, "blue")
 
 	for _, c := range []struct {
 		field  string

@@ -84,4 +84,10 @@ func TestFailuresReadTheShorterIndex(t *testing.T) {
 	check("job_finished")
 	end("canceled", 30, since, entropy.Cancel{})
 	check("job_state")
+
+	// The retry of a pruned job does not hide a later one with its ID.
+	retried := map[entropy.JobID]time.Time{"new-0": since.Add(time.Hour), "new-1": since.Add(-time.Second)}
+	if got, err := j.UnretriedFailures(bg, "", since, retried); err != nil || len(got) != 1 || got[0].Count != 19 {
+		t.Errorf("with one retried job and one reused ID: %+v, %v", got, err)
+	}
 }

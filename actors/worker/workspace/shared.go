@@ -81,7 +81,7 @@ func OpenShared(state, shared string) (*Root, error) {
 	if list, _ := os.ReadDir(r.path); len(list) > 0 { // from when they ran by the worker's account
 		r.before = r.path
 	}
-	r.path, r.temps, r.shared, r.state = filepath.Join(shared, "work"), newTemps(shared), shared, state
+	r.path, r.temps, r.shared, r.state = filepath.Join(shared, workDir), newTemps(shared), shared, state
 	r.temps.mode = 0o711
 	for _, dir := range []string{shared, r.path, r.temps.dir, r.emptyInputs()} {
 		if err := makePassable(dir); err != nil {

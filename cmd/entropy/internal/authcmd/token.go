@@ -230,7 +230,8 @@ func validTokenID(id string) error {
 }
 
 const tokenRevokeLong = `Revoke a token. The next request with it is refused, and its open streams close within
-a second. Workers that joined with it have their own keys and stay connected.`
+a second. Its schedules are paused, and its actors lose their tokens. Workers that joined
+with it have their own keys and stay connected.`
 
 func tokenRevokeCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "revoke ID", Aliases: []string{"rm"}, Short: "Revoke a token", Long: tokenRevokeLong, Args: cli.Argument(1, 1, "a token ID")}
