@@ -125,6 +125,9 @@ func (c *cloning) accept(ctx context.Context) error {
 	}
 	for i := range c.units {
 		u := &c.units[i]
+		if c.resume && u.job != nil && u.job.FilesDeletedAt != nil { // a plain retry may lack its inputs too
+			return checkpoints.CannotResume(u.id(), "lost its checkpoints when its files were deleted").WithHint("submit the job again")
+		}
 		jobs := []*entropy.Job{u.job}
 		for _, m := range u.members {
 			jobs = append(jobs, m.Original)

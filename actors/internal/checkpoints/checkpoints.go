@@ -317,7 +317,7 @@ func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedB
 }
 
 // CannotResume returns the error for a job that cannot be resumed from a checkpoint.
-func CannotResume(id entropy.JobID, why string) error {
+func CannotResume(id entropy.JobID, why string) *entropy.Error {
 	return entropy.Errorf(entropy.CodeConflict, "cannot resume job %s: it %s", id, why).
 		WithHint("start it from the beginning with: entropy retry %s", id)
 }

@@ -62,7 +62,8 @@ type resultSource struct {
 
 // Gone returns the error for a dependency whose results no longer exist.
 func Gone(id entropy.JobID) error {
-	return entropy.Errorf(entropy.CodeInvalid, "the results of job %s are an input, but they were deleted or pruned; run that job again", id)
+	return entropy.Errorf(entropy.CodeInvalid, "the results of job %s are an input, but they were deleted or pruned; "+
+		"submit that job again, and give the new ID to --input-from", id)
 }
 
 // resultSources returns the jobs that a dependency stands for. Those of an array are its members,

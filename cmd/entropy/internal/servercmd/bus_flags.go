@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 )
 
 // busFlags are the flags of the bus of a control plane.
@@ -34,8 +35,16 @@ func (f *busFlags) register(s *pflag.FlagSet) {
 	s.BoolVar(&f.Off, "no-bus", false, "disable the message bus: use no NATS server and publish no events")
 }
 
-// read reads what the flags say in words.
+// read checks and parses the flags.
 func (f *busFlags) read() error {
+	for _, name := range []string{f.CredsFile, f.NKeySeedFile} {
+		if name == "" || f.URL == "" || f.Off {
+			continue
+		}
+		if _, err := smallfile.Read(name); err != nil { // the NATS client reads it without a limit
+			return entropy.Errorf(entropy.CodeInvalid, "cannot read the NATS credentials: %v", err)
+		}
+	}
 	if f.maxBytes == "" {
 		return nil
 	}
