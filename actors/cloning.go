@@ -125,9 +125,6 @@ func (c *cloning) accept(ctx context.Context) error {
 	}
 	for i := range c.units {
 		u := &c.units[i]
-		if c.resume && u.job != nil && u.job.FilesDeletedAt != nil { // a plain retry may lack its inputs too
-			return checkpoints.CannotResume(u.id(), "lost its checkpoints when its files were deleted").WithHint("submit the job again")
-		}
 		jobs := []*entropy.Job{u.job}
 		for _, m := range u.members {
 			jobs = append(jobs, m.Original)
@@ -140,6 +137,9 @@ func (c *cloning) accept(ctx context.Context) error {
 		}
 	}
 	if c.resume && !inherits(g) {
+		if u := &c.units[0]; u.job != nil && u.job.FilesDeletedAt != nil { // a plain retry may lack its inputs too
+			return checkpoints.CannotResume(u.id(), "lost its checkpoints when its files were deleted").WithHint("submit the job again")
+		}
 		return checkpoints.CannotResume(c.units[0].id(), "has no checkpoint")
 	}
 	_, err = c.s.acceptGroup(ctx, c.request, g, c.tickets, nil)
