@@ -27,10 +27,10 @@ type verdict struct {
 }
 
 func (s *Ship) startGuard() {
-	s.guard = guard{found: make(chan damage), withheld: make(map[string]error), removed: make(map[string]bool)}
-	s.guard.ctx, s.guard.stop = context.WithCancel(context.Background())
+	ctx, stop := context.WithCancel(context.Background())
+	s.guard = guard{ctx: ctx, stop: stop, found: make(chan damage), withheld: make(map[string]error), removed: make(map[string]bool)}
 	if s.Checks != nil {
-		s.background.Go(func() { s.Checks.scrubFiles(s.guard.ctx, s.Dir, s.guard.found) })
+		s.background.Go(func() { s.Checks.scrubFiles(ctx, s.Dir, s.guard.found) })
 	}
 }
 

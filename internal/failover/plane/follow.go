@@ -122,7 +122,7 @@ func (p *Plane) receive(ctx context.Context, position string) (streamed bool, _ 
 		if err != nil {
 			return true, err
 		}
-		p.cfg.Logger.Error(replica.KeptText("this host", path))
+		p.cfg.Logger.Error("the primary lacks data of this plane", "details", replica.KeptText("this host", path))
 		kept := p.cfg.Data.Kept()
 		p.update(func() { p.kept = kept })
 	}
