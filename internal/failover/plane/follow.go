@@ -161,7 +161,7 @@ func (p *Plane) store(ctx context.Context, s *stream, has holdings) error {
 			p.broken, p.health.faultAt = false, time.Time{} // the round has repaired the copy
 			clear(p.health.damaged)
 			if r.State = r.Stored(theirs.State); r.Role == failover.Standby {
-				r.WitnessName, p.replicated = theirs.Named, r.N
+				r.WitnessName, r.Self, p.replicated = theirs.Named, cmp.Or(theirs.Dialed, r.Self), r.N
 			}
 			if theirs.StepOut && r.Role == failover.Standby {
 				r.State = r.StepOut()

@@ -165,7 +165,7 @@ func (p *Plane) round(ctx context.Context, s *stream, ship *backup.Ship, answers
 	p.mu.Lock()
 	p.begun, p.unsent = p.begun+1, 0
 	round := p.begun
-	mine.StepOut = p.witnessChanged()
+	mine.StepOut, mine.Dialed = p.witnessChanged(), p.current().Address
 	p.mu.Unlock()
 	note, err := json.Marshal(mine)
 	if err == nil {
