@@ -119,13 +119,10 @@ func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.Sch
 // pauseSchedulesOf pauses the schedules that a token's holder may no longer run. Their next firing
 // would do the same, but the admin should see it now.
 func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) error {
-	holder := entropy.Principal{Role: t.Role, Name: t.ID}
-	if t.Role == entropy.RolePerson {
-		holder.Name = t.Name
-	} else if t.Role != entropy.RoleAdmin { // no other token can create schedules
+	if t.Role != entropy.RolePerson && t.Role != entropy.RoleAdmin { // no other token can create schedules
 		return nil
 	}
-	owner := holder.String()
+	owner := rights.Holder(t)
 	who, exists := s.conf.Auth.User(owner)
 	op := entropy.Operation{Reason: rights.Describe(owner) + " was removed"}
 	if exists {

@@ -66,8 +66,11 @@ func hide(env map[string]string) map[string]string {
 		return nil
 	}
 	masked := make(map[string]string, len(env))
-	for k := range env {
-		masked[k] = redact.Hidden
+	for name, value := range env {
+		if !rights.IsPublicVariable(name) {
+			value = redact.Hidden
+		}
+		masked[name] = value
 	}
 	return masked
 }

@@ -19,6 +19,14 @@ func User(principal string) (name string, ok bool) {
 	return strings.CutPrefix(principal, string(entropy.RolePerson)+":")
 }
 
+// Holder returns the principal that is recorded for calls with a token.
+func Holder(t *entropy.TokenInfo) string {
+	if t.Role == entropy.RolePerson {
+		return entropy.Principal{Role: t.Role, Name: t.Name}.String()
+	}
+	return entropy.Principal{Role: t.Role, Name: t.ID}.String()
+}
+
 // Describe names a recorded user or shared token in a message.
 func Describe(principal string) string {
 	if name, ok := User(principal); ok {

@@ -13,6 +13,11 @@ type Records interface {
 	Schedule(ctx context.Context, name string, next int) (entropy.ScheduleInfo, error)
 }
 
+// IsPublicVariable reports whether the control plane sets an environment variable, so that it holds no secret.
+func IsPublicVariable(name string) bool {
+	return name == entropy.EnvIndex || name == entropy.EnvSchedule || name == entropy.EnvScheduledAt || name == entropy.EnvFiredBy
+}
+
 // maxRetries bounds the chain of retries that SetVariables follows.
 const maxRetries = 100
 

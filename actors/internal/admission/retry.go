@@ -105,15 +105,12 @@ func changesCode(c *entropy.RetryChanges) bool {
 	return c != nil && (c.Setup != nil || c.Project != nil || len(c.Env) > 0)
 }
 
-// publicVariables are set by the control plane, and hold no secret.
-var publicVariables = []string{entropy.EnvIndex, entropy.EnvSchedule, entropy.EnvScheduledAt, entropy.EnvFiredBy}
-
 // checkChangedCode refuses to run the caller's code with variables or secrets that the caller
 // could not put into a new job.
 func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	var hidden []string
 	if !redact.SeesAll(r.who) && !rights.SetVariables(ctx, &r.records, r.who, x.Old) {
-		hidden = slices.DeleteFunc(slices.Collect(maps.Keys(x.Old.Spec.Env)), func(name string) bool { return slices.Contains(publicVariables, name) })
+		hidden = slices.DeleteFunc(slices.Collect(maps.Keys(x.Old.Spec.Env)), rights.IsPublicVariable)
 	}
 	// Replacing the values is not enough for an array: a later retry combines the array's own
 	// variables with the setup and project of this one.

@@ -247,6 +247,9 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := noteRemains(ctx, a, &t); err != nil { // the caller may have revoked their own token
+			a.Notef("warning: the token was revoked, but its schedules and jobs cannot be listed: %v", err)
+		}
 		return a.One(t, func() error { return a.Printf("%s  %s\n", cli.Printable(t.ID), t.State) })
 	})
 }

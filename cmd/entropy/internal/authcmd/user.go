@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 const userLong = `Manage users. Each user has a name and one role:
@@ -184,7 +185,7 @@ func userSetCommand(a *cli.App) *cobra.Command {
 		if p, err = service.ChangeToken(ctx, p.ID, change); err != nil {
 			return err
 		}
-		if err := noteSchedules(ctx, a, service, p.Name, false); err != nil {
+		if err := noteSchedules(ctx, a, service, rights.Holder(&p), false); err != nil {
 			a.Notef("warning: cannot list the user's schedules: %v", err)
 		}
 		return a.One(p, func() error {
@@ -211,7 +212,7 @@ func userRemoveCommand(a *cli.App) *cobra.Command {
 		if err := a.One(p, func() error { return a.Printf("%s  %s\n", cli.Printable(p.Name), p.State) }); err != nil {
 			return err
 		}
-		if err := noteRemains(ctx, a, p.Name); err != nil {
+		if err := noteRemains(ctx, a, &p); err != nil {
 			return fmt.Errorf("the user was removed, but their remaining work cannot be listed: %w", err)
 		}
 		return nil

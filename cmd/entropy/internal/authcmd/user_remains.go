@@ -9,19 +9,20 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
 // listedJobs is how many of a removed user's jobs are named.
 const listedJobs = 20
 
-// noteRemains lists the schedules and the unfinished jobs and actions of a removed user.
-func noteRemains(ctx context.Context, a *cli.App, user string) error {
+// noteRemains lists the schedules and the unfinished jobs and actions of a revoked token's holder.
+func noteRemains(ctx context.Context, a *cli.App, t *entropy.TokenInfo) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
-	if err := noteSchedules(ctx, a, service, user, true); err != nil {
+	principal := rights.Holder(t)
+	if err := noteSchedules(ctx, a, service, principal, true); err != nil {
 		return err
 	}
 	named := make(map[entropy.JobID]bool)
@@ -34,11 +35,14 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 		if j.Spec.Array != nil {
 			kind, id, state = "array", j.Spec.Array.Of, "unfinished"
 		}
+		if j.Spec.Actor {
+			state += "; it is an actor, and its token is no longer valid"
+		}
 		if named[id] {
 			continue
 		}
 		if named[id] = true; len(named) > listedJobs {
-			a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", user)
+			a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", principal)
 			break
 		}
 		a.Notef("%s %s%s is still %s", kind, id, human.InBrackets(cli.Printable(j.Spec.Name)), state)
@@ -59,9 +63,8 @@ func noteActions(ctx context.Context, a *cli.App, service cli.Client, principal 
 	return nil
 }
 
-// noteSchedules lists a user's paused schedules and, with active, the others too.
-func noteSchedules(ctx context.Context, a *cli.App, service cli.Client, user string, active bool) error {
-	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
+// noteSchedules lists a principal's paused schedules and, with active, the others too.
+func noteSchedules(ctx context.Context, a *cli.App, service cli.Client, principal string, active bool) error {
 	schedules, err := service.Schedules(ctx)
 	for i := range schedules {
 		switch s := &schedules[i]; {

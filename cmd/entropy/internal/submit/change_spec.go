@@ -11,7 +11,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // Clone submits a copy of a job, changed by the flags. A non-empty argv replaces the command.
@@ -64,13 +63,7 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	}
 	spec := old.Spec
 	spec.RetryOf, spec.Array, spec.Console, spec.After = "", nil, nil, entropy.SubmittedDependencies(spec.After)
-	spec.Labels = lacking(spec.Labels, map[string]string{entropy.LabelRetryOf: ""})
-	spec.Env = maps.Clone(spec.Env)
-	for _, name := range []string{entropy.EnvSchedule, entropy.EnvScheduledAt, entropy.EnvFiredBy} {
-		if spec.Env[name] == redact.Hidden { // a schedule set it, so the caller has no value to give
-			delete(spec.Env, name)
-		}
-	}
+	spec.Labels = lacking(spec.Labels, map[string]string{entropy.LabelRetryOf: "", entropy.LabelSchedule: ""})
 	given.VisitAll(func(flag *pflag.Flag) {
 		i := slices.IndexFunc(options, func(o option) bool { return o.name == flag.Name })
 		if flag.Changed && i >= 0 && options[i].take != nil {
