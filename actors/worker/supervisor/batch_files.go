@@ -60,6 +60,9 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 		}
 		end, _ := file.Seek(0, io.SeekEnd) // a regular file has one
 		f.streams[i+1], f.tails = file, append(f.tails, &follower{file, end, []*pipe{b.out, b.err}[i].w})
+		if err := os.Symlink(name, slurm.OutputLinks(r.batch.job.Dir)[i]); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -32,6 +33,8 @@ type Options struct {
 	Links map[string]string
 	// CacheDir remembers the hashes of unchanged files; "" means nowhere.
 	CacheDir string
+	// JobOutput has the output files of the calling job, which a project leaves out.
+	JobOutput []fs.FileInfo
 
 	limit int // of entries, for tests
 }

@@ -138,8 +138,8 @@ func (w *walker) addFile(local, name string) error {
 	switch {
 	case err != nil:
 		return err
-	case w.project && slices.ContainsFunc(ownOutput(), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
-		w.notef("%s is not shipped: it is the output of this command", name)
+	case w.project && slices.ContainsFunc(slices.Concat(ownOutput(), w.options.JobOutput), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
+		w.notef("%s is not shipped: it is the output of this command or its job", name)
 	case info.Mode().IsRegular():
 		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info)})
 	case w.project:

@@ -9,6 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
+// OutputLinks returns the links to a batch job's output and error files. Dir is its ENTROPY_BATCH.
+func OutputLinks(dir string) [2]string { return [2]string{dir + "/output", dir + "/error"} }
+
 // noIndex is what %a stands for outside an array.
 const noIndex = "4294967294"
 

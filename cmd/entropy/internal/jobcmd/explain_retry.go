@@ -36,6 +36,8 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 				c.Fix = fix
 			} else if j.Reason == entropy.ReasonTimeout && j.Spec.RunTimeout > 0 && len(j.Checkpoints) == 0 { // a retry would time out again
 				c.Fix = fmt.Sprintf("entropy clone %s --time %ds", t.ref(j), int64(math.Ceil(2*j.Spec.RunTimeout.D().Seconds())))
+			} else if lostDirectory(j) {
+				c.Fix = "" // the cause says what to do
 			} else if j.Reason == entropy.ReasonExit {
 				x.Notes = append(x.Notes, "its output may show the cause: entropy logs "+t.ref(j))
 			}
@@ -49,6 +51,13 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 			c.Fix = strings.TrimSuffix(c.Fix, string(j.ID)) + t.ref(j)
 		}
 	}
+}
+
+// lostDirectory reports whether a batch job failed because its directory ended with another job's
+// attempt. A retry would need the same directory. Only the worker's message tells these failures apart.
+func lostDirectory(j *entropy.Job) bool {
+	return j.Spec.Batch != nil && j.Spec.Project == nil && (strings.Contains(j.Message, "working directory was deleted") ||
+		j.Parent() != "" && strings.Contains(j.Message, "does not have that directory"))
 }
 
 // awaited returns the first dependency of j that has not finished, or nil.

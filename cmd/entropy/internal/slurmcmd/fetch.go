@@ -3,6 +3,8 @@ package slurmcmd
 import (
 	"context"
 	"os"
+	"path"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -49,10 +51,10 @@ func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 	case j.Array == nil && !j.State.Terminal():
 		return entropy.Errorf(entropy.CodeConflict,
 			"job %s is %s, and its files can be fetched when it has ended; entropy logs %s shows its output so far", ref, j.State, ref)
-	case dir == "" && !isOwnDirectory(ctx, service, j):
-		return cli.Usagef("job %s was submitted by another user or on another host; choose the directory, as in -O %s", ref, cli.Printable(shell.Words(b.Dir.Path)))
 	case dir == "":
-		dir = b.Dir.Path
+		if dir, err = fetchDir(ctx, a, service, j); err != nil {
+			return err
+		}
 	}
 	if err := jobcmd.FetchBatch(ctx, a, service, j, dir); err != nil || j.State.Terminal() {
 		return err
@@ -60,13 +62,35 @@ func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 	return entropy.Errorf(entropy.CodeConflict, "array %s has members that have not ended; fetch it again later", ref)
 }
 
+// fetchDir returns the directory that a job was submitted from. If that was in a workspace of the
+// calling job, it returns the same place in the current attempt's workspace.
+func fetchDir(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (string, error) {
+	outer, err := outerJob(ctx, a)
+	if err != nil {
+		return "", err
+	}
+	dir := path.Clean(j.Spec.Batch.Dir.Path)
+	if below, ok := belowWorkspace(outer, dir); ok && j.Principal == outer.Principal {
+		here, _ := os.Getwd() // without it, the user has to choose
+		if rest, ok := belowWorkspace(outer, here); ok {
+			return strings.TrimSuffix(here, rest) + below, nil
+		}
+	}
+	named, err := os.Stat(dir)
+	switch {
+	case err != nil:
+		return "", cli.Usagef("the directory that job %s was submitted from is not available here (%s); choose another, as in -O .",
+			cli.JobRef(j), cli.Printable(err.Error()))
+	case !isOwnDirectory(ctx, service, j, named):
+		return "", cli.Usagef("job %s was submitted by another user or on another host; choose the directory, as in -O %s",
+			cli.JobRef(j), cli.Printable(shell.Words(dir)))
+	}
+	return dir, nil
+}
+
 // isOwnDirectory reports whether a job's files may go to the directory that it names. Someone else's
 // job must not choose where this process writes.
-func isOwnDirectory(ctx context.Context, service cli.Client, j *entropy.Job) bool {
-	named, err := os.Stat(j.Spec.Batch.Dir.Path)
-	if err != nil {
-		return false
-	}
+func isOwnDirectory(ctx context.Context, service cli.Client, j *entropy.Job, named os.FileInfo) bool {
 	if here, err := os.Stat("."); err == nil && os.SameFile(here, named) {
 		return true
 	}

@@ -136,6 +136,9 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		return nil
 	}
 	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
+	if err := b.noteRepeat(ctx, result.Created); err != nil {
+		b.a.Notef("warning: cannot compare the job with earlier submissions: %v", err)
+	}
 	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
 		policy, err := service.Policy(ctx)
 		if _, known := policy.Queues[queue]; err == nil && !known {
@@ -195,7 +198,7 @@ func (b *batchJob) wait(ctx context.Context) error {
 
 // fetchShipped brings back the files of a job that has ended, if its directory was shipped.
 func (b *batchJob) fetchShipped(ctx context.Context, j *entropy.Job) error {
-	if b.sub.Spec.Project == nil {
+	if j.Spec.Project == nil {
 		return nil
 	}
 	quiet := *b.a

@@ -64,6 +64,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 		}
 	}
 	if err == nil && b.outer != nil && !spec.Batch.Copy {
+		b.warnOfTemporaryDir()
 		// The removal of this attempt's TMPDIR tells a child in its directory that the attempt has
 		// ended. A worker would keep an empty one for reuse.
 		_ = submit.ChangeCounter(b.a, "sbatch", func(*uint64) (uint64, error) { return 0, nil }) // one that is gone or changed is not kept either
@@ -144,11 +145,6 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 	for _, w := range others {
 		spec.Exclude = append(spec.Exclude, w.Worker)
 	}
-	if b.anyAttempt(spec.Dir.Path) != spec.Dir.Path {
-		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first. "+
-			"Wait for it, or add --ship", cli.JobRef(b.outer))
-		return
-	}
 	if len(others) == 0 {
 		b.inform("the job runs in %s, which the workers share", cli.Printable(b.dir))
 		return
@@ -159,19 +155,35 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 // anyAttempt returns a path in a workspace of the outer job in a form that is the same for all
 // its attempts. It returns any other path unchanged.
 func (b *batchJob) anyAttempt(dir string) string {
-	for i := 0; b.outer != nil && i < len(b.outer.Attempts); i++ {
-		if _, below, ok := strings.Cut(dir, string(b.outer.Attempts[i].AssignmentID)); ok {
-			return "$WORKSPACE" + below
-		}
+	if below, ok := belowWorkspace(b.outer, dir); ok {
+		return "$WORKSPACE" + below
 	}
 	return dir
+}
+
+// belowWorkspace returns the rest of a path in the workspace of any attempt of j, which may be nil.
+func belowWorkspace(j *entropy.Job, dir string) (below string, ok bool) {
+	for i := 0; j != nil && i < len(j.Attempts) && !ok; i++ {
+		_, below, ok = strings.Cut(dir, string(j.Attempts[i].AssignmentID))
+	}
+	return below, ok
+}
+
+// warnOfTemporaryDir warns if the job's directory is deleted with the outer job's attempt.
+func (b *batchJob) warnOfTemporaryDir() {
+	dir, _ := filepath.EvalSymlinks(b.dir) // it may exist only on the workers
+	temp, _ := filepath.EvalSymlinks(submit.AttemptDir(b.a))
+	if _, ok := belowWorkspace(b.outer, b.dir); ok || submit.PathBelow(temp, dir) != "" {
+		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first. "+
+			"Wait for it, or add --ship", cli.JobRef(b.outer))
+	}
 }
 
 // ship adds the directory to the job as its project. Why is "" if the user has asked for that.
 func (b *batchJob) ship(ctx context.Context, why string) error {
 	spec := &b.sub.Spec
 	if why = cli.Printable(why); spec.Project == nil {
-		s, err := snapshot.Project(ctx, b.dir, snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: map[string]string{"": snapshot.Keep}})
+		s, err := snapshot.Project(ctx, b.dir, submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep}))
 		if err == nil {
 			if _, size := s.Totals(); size > maxUnasked && why != "" {
 				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, human.Size(size))

@@ -26,14 +26,18 @@ import (
 // InActor reports whether the command runs in an actor's attempt.
 func InActor(a *cli.App) bool { return connect.IsJobToken(a.Env(entropy.EnvToken)) }
 
+// AttemptDir returns the temporary directory of the attempt in which the command runs.
+func AttemptDir(a *cli.App) string {
+	if progress := a.Env("ENTROPY_PROGRESS"); progress != "" { // it is the attempt's own, whatever TMPDIR is
+		return filepath.Dir(progress)
+	}
+	return cmp.Or(a.Env("TMPDIR"), os.TempDir())
+}
+
 // ChangeCounter replaces the attempt's counter of a name with what change returns. It holds the
 // counter's lock meanwhile. A counter that was never set is nil.
 func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, error)) (err error) {
-	dir := cmp.Or(a.Env("TMPDIR"), os.TempDir())
-	if progress := a.Env("ENTROPY_PROGRESS"); progress != "" { // it is the attempt's own, whatever TMPDIR is
-		dir = filepath.Dir(progress)
-	}
-	f, err := os.OpenFile(filepath.Join(dir, "entropy-"+a.Env("ENTROPY_ASSIGNMENT_ID")+"-"+name), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(filepath.Join(AttemptDir(a), "entropy-"+a.Env("ENTROPY_ASSIGNMENT_ID")+"-"+name), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the state of this attempt: %w", err)
 	}

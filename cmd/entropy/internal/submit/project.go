@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // checkProject refuses contradictory flags about the project, and returns the setup.
@@ -49,7 +50,7 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 	if dir == "" {
 		return nil, nil
 	}
-	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: make(map[string]string)}
+	o := ProjectOptions(a, make(map[string]string))
 	for _, choice := range links {
 		name := ""
 		if at := strings.LastIndexByte(choice, '='); at >= 0 {
@@ -68,6 +69,20 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 		return nil, localError(ctx, "--project", dir, err)
 	}
 	return ProjectFiles(s), nil
+}
+
+// ProjectOptions returns the options for listing a project. In a batch job, they leave out its
+// output files, which differ between attempts.
+func ProjectOptions(a *cli.App, links map[string]string) snapshot.Options {
+	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: links}
+	if dir := a.Env("ENTROPY_BATCH"); dir != "" {
+		for _, link := range slurm.OutputLinks(dir) {
+			if info, err := os.Stat(link); err == nil {
+				o.JobOutput = append(o.JobOutput, info)
+			}
+		}
+	}
+	return o
 }
 
 // ProjectFiles returns a hashed snapshot as a job's project.

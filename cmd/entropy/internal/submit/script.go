@@ -27,6 +27,7 @@ import (
 // hold flags.
 type script struct {
 	inProject string // its path in the job's project, where it runs; "" if it is shipped as an input
+	batch     bool   // it is for sbatch, which takes an idempotency key only from the header
 
 	path       string
 	shipped    string // the file that is shipped: path, or a copy without its byte-order mark
@@ -255,7 +256,10 @@ func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
 		if header.NArg() > 0 {
 			return nil, cli.Usagef("%s:%d: %q is not a flag", s.path, d.line, header.Arg(0)).WithHint("quote a value that has spaces, as in --name 'two words'")
 		}
-		if header.Changed("id") || header.Changed("idempotency-key") {
+		if s.batch && header.Changed("id") {
+			return nil, cli.Usagef("%s:%d: a script cannot set the job ID", s.path, d.line).WithHint("use %s --idempotency-key KEY", directiveMark)
+		}
+		if !s.batch && (header.Changed("id") || header.Changed("idempotency-key")) {
 			return nil, cli.Usagef("%s:%d: a script cannot set the job ID", s.path, d.line).WithHint("give --id on the command line")
 		}
 	}

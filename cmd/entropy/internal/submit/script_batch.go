@@ -52,7 +52,7 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	if err != nil {
 		return err
 	}
-	s := &script{path: path, shipped: filepath.Join(dir, ScriptName)}
+	s := &script{path: path, shipped: filepath.Join(dir, ScriptName), batch: true}
 	b.tmp = dir
 	if err := cmp.Or(os.WriteFile(s.shipped, text, 0o700), s.readHeader()); err != nil {
 		return err

@@ -1,0 +1,85 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/pages"
+)
+
+// noteRepeat tells the user if a key has returned an existing job, or if a restarted actor has
+// submitted the same work as a new one.
+func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
+	switch keyed := b.sub.IdempotencyKey != ""; {
+	case keyed && !created:
+		return b.noteKnownKey(ctx)
+	case !keyed && submit.InActor(b.a) && b.outer != nil && len(b.outer.Attempts) > 1:
+		return b.warnOfDuplicate(ctx, created)
+	}
+	return nil
+}
+
+func (b *batchJob) noteKnownKey(ctx context.Context) error {
+	j, err := b.service.Job(ctx, b.id)
+	if err != nil {
+		return err
+	}
+	if scriptDigest(&j.Spec) == scriptDigest(&b.sub.Spec) {
+		b.a.Notef("job %s already has this idempotency key, so no new job was submitted", b.ref)
+	} else {
+		b.a.Notef("warning: job %s already has this idempotency key, with another script or other arguments; no new job was submitted", b.ref)
+	}
+	if old := j.Spec.Batch; old != nil && j.Spec.Project == nil && old.Dir.Path != b.sub.Spec.Batch.Dir.Path {
+		b.a.Notef("warning: job %s was not shipped, so its files go to %s and not here", b.ref, cli.Printable(old.Dir.Path))
+	}
+	return nil
+}
+
+// warnOfDuplicate warns if this attempt's nth call of a script has created a job, although earlier
+// attempts had n such children already.
+func (b *batchJob) warnOfDuplicate(ctx context.Context, created bool) error {
+	digest, n := scriptDigest(&b.sub.Spec), uint64(0)
+	err := submit.ChangeCounter(b.a, "script-"+digest, func(old *uint64) (uint64, error) {
+		n = *cmp.Or(old, new(uint64)) + 1
+		return n, nil
+	})
+	if err != nil || !created {
+		return err
+	}
+	earlier := make(map[entropy.JobID]bool)
+	filter := entropy.JobFilter{Parent: b.outer.ID, Until: b.outer.LastAttempt().AssignedAt, OmitEnv: true, Fold: true, Limit: entropy.MaxBatch}
+	for j, err := range pages.Jobs(ctx, b.service.Jobs, filter) {
+		if err != nil {
+			return err
+		}
+		if scriptDigest(&j.Spec) != digest {
+			continue
+		}
+		id := j.ID
+		if j.Spec.Array != nil {
+			id = j.Spec.Array.Of
+		}
+		if earlier[id] = true; uint64(len(earlier)) == n {
+			b.a.Notef("warning: an earlier attempt submitted the same script and arguments as job %s; they run again because the directory, "+
+				"its files, the options or the environment differ. To run them once, use --ship and add #ENTROPY --idempotency-key KEY to the script",
+				cli.RefOf(ctx, b.service, id))
+			break
+		}
+	}
+	return nil
+}
+
+// scriptDigest identifies the script and the arguments of a batch job.
+func scriptDigest(spec *entropy.JobSpec) string {
+	script := ""
+	if i := slices.IndexFunc(spec.Inputs, func(in entropy.Input) bool { return in.Path == submit.ScriptName }); i >= 0 {
+		script = spec.Inputs[i].SHA256
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%s %q", script, spec.Command)))
+}
