@@ -134,6 +134,9 @@ func (h *pairHost) barrier(ctx context.Context) error {
 // Serve implements [plane.Host].
 func (h *pairHost) Serve(ctx context.Context, api net.Listener, opened func()) error {
 	cfg := h.cfg
+	if err := cfg.replica().RequireKeys(); err != nil {
+		return err
+	}
 	cfg.pair, h.api = h, api
 	defer h.journal.Store(nil)
 	err := h.run(ctx, cfg, opened)

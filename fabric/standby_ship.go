@@ -44,7 +44,7 @@ func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush f
 		c.follower.damaged("", err)
 		return entropy.Errorf(entropy.CodeUnavailable, "the control plane is unhealthy: %v", err)
 	} else if missing != "" {
-		s.Note = keepNote
+		s.Note, s.Replace = keepNote, true
 	}
 	s.Pages = theirs.Pages
 	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))

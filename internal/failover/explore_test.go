@@ -93,7 +93,9 @@ func intern[T comparable](table *[]T, set string, v T) string {
 // visit sends the current states, and queues the world if it is new.
 func (e *explorer) visit(w world) {
 	for x, h := range w.hosts {
-		sent := []rune(intern(&e.messages, w.sent[x], message{h.State, h.log, h.damaged, h.cold}))
+		said := h.State
+		said.Followed = false // the leader reads the current value
+		sent := []rune(intern(&e.messages, w.sent[x], message{said, h.log, h.damaged, h.cold}))
 		// Pairing numbers only rise, so a message two pairings old stays as stale as one a pairing old.
 		w.sent[x] = string(slices.DeleteFunc(sent, func(i rune) bool { return e.messages[i].N+1 < min(w.hosts[0].N, w.hosts[1].N) }))
 	}
@@ -327,5 +329,13 @@ func TestForce(t *testing.T) {
 	standby.Witness = "w"
 	if got := standby.Force(1); got.Role != Left || !got.Takeover || primary.Hear(got).Role != Fenced || primary.alone().Hear(got).Role != Fenced {
 		t.Errorf("without the witness's grant: %+v", got)
+	}
+}
+
+// What a follower got from a plane that was alone has been acknowledged.
+func TestMayDiscard(t *testing.T) {
+	leader, follower := State{ID: "a", N: 1, Role: Alone, Partner: "b"}, State{ID: "b", N: 1, Role: Behind, Partner: "a"}
+	if !leader.MayDiscard(follower, true) || leader.MayDiscard(follower.Stored(leader), true) {
+		t.Error("only the end of the last pairing may be discarded")
 	}
 }

@@ -28,6 +28,7 @@ type State struct {
 	Witness  string `json:"witness,omitempty"`  // the witness's ID for pairing N; "" if there is none
 	Takeover bool   `json:"takeover,omitempty"` // it must raise the generation before it serves
 	Forced   int64  `json:"forced,omitempty"`   // when an operator made it go on alone, in Unix milliseconds
+	Followed bool   `json:"followed,omitempty"` // since pairing N it has stored a round of a partner that was alone
 }
 
 // Paired reports whether the plane is in a pairing, and so may claim it.
@@ -71,7 +72,10 @@ func (s State) Follows(p State) bool {
 
 // Stored returns the state after flushing a round that the other plane sent in state p.
 func (s State) Stored(p State) State {
-	if s.Role == Behind && p.Role == Primary && s.Follows(p) {
+	if s.Role != Behind || !s.Follows(p) {
+		return s
+	}
+	if s.Followed = p.Role == Alone; !s.Followed {
 		s.N, s.Role, s.Partner, s.Witness = p.N, Standby, p.ID, p.Witness
 	}
 	return s

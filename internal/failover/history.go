@@ -38,5 +38,5 @@ func (s State) Compare(h History, acked Mark) State {
 // so only for the unacknowledged end of their last pairing, and only if this plane was current
 // when it left that pairing: it had not restarted since the planes last replicated.
 func (s State) MayDiscard(p State, current bool) bool {
-	return s.Role == Alone && current && p.N == s.N
+	return s.Role == Alone && current && p.N == s.N && !p.Followed
 }

@@ -8,13 +8,14 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Checks tells a [Ship] and a [Receiver] how to recognize damage in their own data directory, so
 // that it never replaces a good copy. Paths are relative to that directory. All fields are required.
 type Checks struct {
-	// Guarded reports whether a plain file's loss or damage matters.
+	// Guarded reports whether a file's loss or damage matters.
 	Guarded func(rel string) bool
 	// Verify reads a database or a guarded file, and returns an error if it is damaged.
 	Verify func(ctx context.Context, rel string) error
@@ -25,7 +26,10 @@ type Checks struct {
 	Damaged func(rel string, err error)
 }
 
-func (c *Checks) guards(rel string) bool { return c != nil && c.Guarded(rel) }
+// guards reports whether rel is a guarded plain file.
+func (c *Checks) guards(rel string) bool { return filepath.Ext(rel) != ".db" && c.needs(rel) }
+
+func (c *Checks) needs(rel string) bool { return c != nil && c.Guarded(rel) }
 
 // damage is a damaged or lost file.
 type damage struct {
@@ -79,7 +83,7 @@ const (
 func (c *Checks) scrubFiles(ctx context.Context, dir string, found chan<- damage) {
 	began := time.Now()
 	visit := func(rel string, e fs.DirEntry, _ error) error {
-		if e != nil && e.Type().IsRegular() && !unfinished(rel) && c.Guarded(rel) {
+		if e != nil && e.Type().IsRegular() && !unfinished(rel) && c.guards(rel) {
 			if err := c.verifyFile(ctx, dir, rel); err != nil {
 				select {
 				case found <- damage{rel, err}:
@@ -94,7 +98,7 @@ func (c *Checks) scrubFiles(ctx context.Context, dir string, found chan<- damage
 		}
 		return ctx.Err()
 	}
-	for fs.WalkDir(os.DirFS(dir), ".", visit) == nil && retry.Sleep(ctx, scrubPause) == nil {
+	for datadir.Walk(dir, visit) == nil && retry.Sleep(ctx, scrubPause) == nil {
 		began = time.Now()
 	}
 }

@@ -28,7 +28,7 @@ type checked struct {
 func newChecked(t *testing.T) *checked {
 	t.Parallel()
 	c := &checked{replica: newReplica(t), damaged: map[string]bool{}}
-	c.checks = &Checks{Guarded: namedByContent, Damaged: func(rel string, _ error) { c.damaged[rel] = true },
+	c.checks = &Checks{Guarded: func(rel string) bool { return rel == "journal.db" || below(rel, "store") }, Damaged: func(rel string, _ error) { c.damaged[rel] = true },
 		Lost: func(_ context.Context, gone []string) ([]string, error) {
 			return slices.DeleteFunc(slices.Clone(gone), func(rel string) bool { return strings.HasSuffix(rel, "pruned") }), nil
 		},
@@ -105,16 +105,17 @@ func TestOnlyUnexplainedPagesAreVerified(t *testing.T) {
 
 func TestStandbyKeepsLostAndDamagedFiles(t *testing.T) {
 	c := newChecked(t)
-	const lost, pruned = "store/blob/lost", "store/blob/pruned"
+	const lost, pruned, log = "store/blob/lost", "store/blob/pruned", "store/log/cut"
 	cut := fmt.Sprintf("store/blob/%x", sha256.Sum256([]byte("whole")))
-	for _, rel := range []string{lost, pruned, cut} {
+	for _, rel := range []string{lost, pruned, cut, log} {
 		write(t, c.dir, rel, "whole")
 	}
 	c.round()
-	c.must(errors.Join(os.Remove(c.dir+"/"+lost), os.Remove(c.dir+"/"+pruned), os.Truncate(c.dir+"/"+cut, 2)))
+	c.must(errors.Join(os.Remove(c.dir+"/"+lost), os.Remove(c.dir+"/"+pruned), os.Truncate(c.dir+"/"+cut, 2), os.Truncate(c.dir+"/"+log, 0)))
 	for range 2 {
-		await.Until(t, "both reports", func() bool { c.round(); return c.damaged[lost] && c.damaged[cut] })
+		await.Until(t, "the reports", func() bool { c.round(); return c.damaged[lost] && c.damaged[cut] && c.damaged[log] })
 		c.has(lost, "whole")
+		c.has(log, "whole")
 		c.has(cut, "whole")
 		c.has(pruned, "")
 		clear(c.damaged)

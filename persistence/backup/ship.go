@@ -70,6 +70,7 @@ type Ship struct {
 
 	Checks  *Checks // nil: only pages that change on disk during the stream are noticed
 	Suspect bool    // damage was seen earlier, so every database that differs is verified
+	Replace bool    // the standby may have the end of another history, so the first round may shorten its logs
 
 	w       *bufio.Writer
 	have    map[string]Stamp  // the plain files that the standby has now

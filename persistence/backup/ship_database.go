@@ -73,10 +73,10 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 		s.tails[rel] = t
 	}
 	file, err := keep(path)
-	if errors.Is(err, fs.ErrNotExist) && rel != s.Journal && t.database == nil {
+	if errors.Is(err, fs.ErrNotExist) && rel != s.Journal && (t.database == nil || !s.Checks.needs(rel)) || s.ignores(rel, err) {
 		return nil
 	}
-	if err == nil && t.database != nil && t.main != file && s.Checks != nil {
+	if err == nil && t.database != nil && t.main != file && s.Checks.needs(rel) {
 		err = errors.New("it was replaced")
 	}
 	if err != nil {
@@ -86,7 +86,7 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 		return nil
 	}
 	if t.database == nil || t.main != file { // or it was replaced
-		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal && len(s.Pages[rel]) <= pageSum {
+		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal && (len(s.Pages[rel]) <= pageSum || !s.Checks.needs(rel)) {
 			return errors.Join(err, t.close()) // it is being created
 		}
 		if err := errors.Join(t.close(), s.compare(ctx, t, path, rel)); err != nil {
@@ -196,7 +196,9 @@ func PageSums(dir string) (map[string][]byte, error) {
 	sums := make(map[string][]byte)
 	return sums, eachFile(dir, ".db", func(rel string) error {
 		f, err := os.Open(filepath.Join(dir, rel))
-		if err != nil {
+		if errors.Is(err, fs.ErrPermission) { // it is sent whole, if the control plane has it
+			return nil
+		} else if err != nil {
 			return err
 		}
 		defer f.Close() //nolint:errcheck // it was only read

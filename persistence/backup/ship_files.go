@@ -91,7 +91,7 @@ func (s *Ship) removed() (gone []string, err error) {
 			gone = append(gone, rel)
 		}
 		if t := s.tails[rel]; t != nil {
-			if t.database != nil && s.Checks != nil {
+			if t.database != nil && s.Checks.needs(rel) {
 				return nil, s.Checks.report(rel, errMissing)
 			}
 			err = errors.Join(err, t.close())
@@ -173,7 +173,11 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 	old, there := s.have[rel]
 	immutable := namedByContent(rel)
 	grows := strings.HasPrefix(rel, "store/log/")
-	if old == stampOf(rel, info) && (immutable || grows || !written) {
+	if old == stampOf(rel, info) && (immutable || grows || !written) && s.guard.withheld[rel] == nil {
+		return nil
+	}
+	if info.Size() < old.Size && (grows || below(rel, "secrets")) && s.Checks.guards(rel) && (s.resumed || !s.Replace) {
+		s.guard.withheld[rel] = errors.New("it is shorter than the standby's copy")
 		return nil
 	}
 	if !there || !immutable || old.Size != info.Size() || s.guard.withheld[rel] != nil { // otherwise only the time is sent
@@ -182,8 +186,8 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 		}
 	}
 	f, err := os.Open(filepath.Join(s.Dir, rel))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it has gone meanwhile
+	if errors.Is(err, fs.ErrNotExist) || s.ignores(rel, err) { // it may have gone meanwhile
+		return nil
 	}
 	if err != nil {
 		return unreadable(err)

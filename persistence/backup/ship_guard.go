@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -15,6 +17,7 @@ type guard struct {
 	stop     context.CancelFunc
 	found    chan damage      // by the scrub
 	scrubbed time.Time        // the databases
+	asked    time.Time        // when the missing files were last put to Checks.Lost
 	withheld map[string]error // damaged or lost files, of which the standby keeps its copy
 	removed  map[string]bool  // guarded files whose removal is not confirmed yet
 	verdict  chan verdict     // nil: no removal is being confirmed
@@ -71,6 +74,14 @@ func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []
 			confirmed = append(confirmed, rel)
 		}
 	}
+	if time.Since(g.asked) > time.Minute { // their jobs may have been removed since
+		g.asked = time.Now()
+		for rel, why := range g.withheld {
+			if errors.Is(why, errMissing) {
+				g.removed[rel] = true
+			}
+		}
+	}
 	var v verdict
 	switch {
 	case len(g.verdict) > 0:
@@ -106,6 +117,11 @@ func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []
 		}
 	}
 	return confirmed, v.err
+}
+
+// ignores reports whether an error is about a stray file that the control plane cannot use either.
+func (s *Ship) ignores(rel string, err error) bool {
+	return errors.Is(err, fs.ErrPermission) && s.Checks != nil && !s.Checks.Guarded(rel)
 }
 
 // maySend reports whether a plain file is sound. A damaged key that the standby lacks is an

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
@@ -51,15 +52,12 @@ func ReadState(dir string) (*State, error) {
 
 // Stamps returns the plain files of a standby, so that they are not sent again.
 func Stamps(dir string) (all []Stamp, err error) {
-	err = filepath.WalkDir(dir+string(filepath.Separator), func(name string, e fs.DirEntry, err error) error {
-		if e != nil && e.IsDir() && (e.Name() == "lost+found" || strings.HasPrefix(name, filepath.Join(dir, "standby."))) {
+	err = datadir.Walk(dir, func(rel string, e fs.DirEntry, err error) error {
+		own := strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile
+		if own && e.IsDir() {
 			return fs.SkipDir
 		}
-		if err != nil || !e.Type().IsRegular() || strings.HasSuffix(name, ".db") || unfinished(name) {
-			return err
-		}
-		rel, err := filepath.Rel(dir, name)
-		if err != nil || strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile {
+		if err != nil || own || !e.Type().IsRegular() || strings.HasSuffix(rel, ".db") || unfinished(rel) {
 			return err
 		}
 		if atomicfile.IsTemp(rel, StandbyFile) { // left by a crash, and no sign that the directory is in use
@@ -70,7 +68,7 @@ func Stamps(dir string) (all []Stamp, err error) {
 			return nil
 		}
 		if err == nil {
-			all = append(all, Stamp{filepath.ToSlash(rel), info.Size(), info.ModTime().UnixNano()})
+			all = append(all, Stamp{rel, info.Size(), info.ModTime().UnixNano()})
 		}
 		return err
 	})

@@ -85,7 +85,7 @@ func (p *Plane) serveStream(t *term, c *link.Conn, theirs hello) error {
 	}
 	s, began := p.openStream(c), time.Now()
 	defer s.close()
-	err := p.sendRounds(t.ctx, s)
+	err := p.sendRounds(t, s, !mine.State.Confirmed(theirs.State) || lacks)
 	if err != nil && !s.failed && t.ctx.Err() == nil {
 		p.fail(err)
 		if t.retryAt = time.Now().Add(5 * time.Second); s.rounds == 0 { // do not spend all the time on verification
@@ -95,15 +95,20 @@ func (p *Plane) serveStream(t *term, c *link.Conn, theirs hello) error {
 	return err
 }
 
-func (p *Plane) sendRounds(ctx context.Context, s *stream) error {
+func (p *Plane) sendRounds(t *term, s *stream, replace bool) error {
+	ctx := t.ctx
 	var has holdings
 	if err := s.wait(func() error { return s.conn.ReceiveLong(&has) }); err != nil {
 		return err
 	}
 	ship := &backup.Ship{Dir: p.cfg.Dir, Journal: p.cfg.Journal, Without: p.cfg.Without, Have: has.Files, Pages: has.Pages, Checks: p.checks,
-		Position: func() string { return cmp.Or(p.host.Position(), replica.Position(p.hello().History).String()) }}
+		Replace: replace, Position: func() string { return cmp.Or(p.host.Position(), replica.Position(p.hello().History).String()) }}
 	ship.Open(s)
-	defer ship.Close() //nolint:errcheck // it only reads
+	defer t.streams.Go(func() {
+		// Its snapshots keep unsent commits in the write-ahead logs, which spares the next stream a verification.
+		_ = p.await(ctx, func() bool { return p.current().Role != failover.Primary || p.ship != nil && p.ship != ship })
+		_ = ship.Close() // it only reads
+	})
 	p.update(func() { p.ship, ship.Suspect = ship, len(p.health.damaged) > 0 })
 	answers := s.confirmations()
 	for idle := time.NewTimer(0); ; idle.Reset(pollInterval) {

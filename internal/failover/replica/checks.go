@@ -25,7 +25,7 @@ func (d Dir) Checks(damaged func(rel string, err error)) *backup.Checks {
 
 func guarded(rel string) bool {
 	within := func(folder string) bool { return strings.HasPrefix(rel, folder) }
-	return slices.Contains(keyFiles, rel) || rel == "admin.token" || rel == "worker.token" ||
+	return slices.Contains(keyFiles, rel) || slices.Contains(tokenFiles, rel) || slices.Contains(databases, rel) ||
 		slices.ContainsFunc([]string{"store/blob/", "store/checkpoint/", "store/log/", "archive/", secretsFolder}, within) && !strings.Contains(rel, "/.")
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/persistence"
 )
@@ -25,7 +26,7 @@ const KeptFolder = "standby.kept"
 // and returns its path. Nobody may be writing. Repeating the call makes no second copy.
 func (d Dir) Keep(ctx context.Context) (path string, err error) {
 	var newest time.Time
-	for _, rel := range []string{journalFile, ledgerFile, outputFile} {
+	for _, rel := range databases {
 		if info, err := os.Stat(d.join(rel)); err == nil && info.ModTime().After(newest) {
 			newest = info.ModTime()
 		}
@@ -52,13 +53,13 @@ func (d Dir) Keep(ctx context.Context) (path string, err error) {
 
 // copyTo links the files that never change, and copies the databases, logs and keys.
 func (d Dir) copyTo(ctx context.Context, to string) error {
-	return fs.WalkDir(os.DirFS(d.Path), ".", func(rel string, e fs.DirEntry, err error) error {
+	return datadir.Walk(d.Path, func(rel string, e fs.DirEntry, err error) error {
 		switch {
-		case rel == KeptFolder || rel == "lost+found":
+		case rel == KeptFolder:
 			return fs.SkipDir
 		case err != nil || ctx.Err() != nil:
 			return errors.Join(err, ctx.Err())
-		case !e.Type().IsRegular(), !guarded(rel) && filepath.Ext(rel) != ".db" && !strings.HasSuffix(rel, "-wal") && !strings.HasPrefix(rel, "ca-"):
+		case !e.Type().IsRegular(), !guarded(rel) && !strings.HasSuffix(rel, "-wal") && !strings.HasPrefix(rel, "ca-"):
 			return nil
 		}
 		name := filepath.Join(to, rel)

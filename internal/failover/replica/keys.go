@@ -15,13 +15,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
 var (
 	// fixedKeys never change, and any bytes would be a valid key.
-	fixedKeys = []string{identity.SealKeyFile, "hash.key"}
-	keyFiles  = append([]string{identity.CAKeyFile, identity.CACertFile, identity.ClusterKeyFile}, fixedKeys...)
+	fixedKeys  = []string{identity.SealKeyFile, "hash.key"}
+	keyFiles   = append([]string{identity.CAKeyFile, identity.CACertFile, identity.ClusterKeyFile}, fixedKeys...)
+	tokenFiles = []string{"admin.token", "worker.token"}
 )
 
 // checksumMark joins a fixed key's name and its checksum in the name of an empty file.
@@ -47,9 +49,21 @@ func (d Dir) RecordKeys() (err error) {
 	return err
 }
 
-// verifyKey checks a key or an encrypted secret, as far as its format allows. Other files pass.
+// RequireKeys refuses a directory that has lost a key since RecordKeys. A start would create a new
+// one, which would replace the standby's.
+func (d Dir) RequireKeys() error {
+	for _, rel := range keyFiles {
+		if _, err := os.Stat(d.join(rel)); errors.Is(err, fs.ErrNotExist) && rel != identity.CACertFile && len(d.checksumsOf("*")) > 0 {
+			return entropy.Errorf(entropy.CodeInvalid, "%s is missing", d.join(rel)).
+				WithHint("copy it from the standby or a backup; to create a new key instead, delete %s", d.join("*"+checksumMark+"*"))
+		}
+	}
+	return nil
+}
+
+// verifyKey checks a key, a token or an encrypted secret, as far as its format allows. Other files pass.
 func (d Dir) verifyKey(rel string) error {
-	if !slices.Contains(keyFiles, rel) && !strings.HasPrefix(rel, secretsFolder) {
+	if !slices.Contains(keyFiles, rel) && !slices.Contains(tokenFiles, rel) && !strings.HasPrefix(rel, secretsFolder) {
 		return nil
 	}
 	b, err := os.ReadFile(d.join(rel))
@@ -59,6 +73,8 @@ func (d Dir) verifyKey(rel string) error {
 		err = errors.New("it is empty")
 	case rel == identity.CAKeyFile, rel == identity.CACertFile:
 		err = verifyPEM(b)
+	case slices.Contains(tokenFiles, rel):
+		_, err = identity.Parse(text)
 	case rel == identity.ClusterKeyFile:
 		_, err = identity.ParseKeyring(text)
 	case slices.Contains(fixedKeys, rel):

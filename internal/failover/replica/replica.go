@@ -27,6 +27,8 @@ const (
 	outputFile  = "store/" + artifact.PackedFile
 )
 
+var databases = []string{journalFile, ledgerFile, outputFile}
+
 // Dir is a data directory. A control plane may have it open, but no receiver may be writing it.
 type Dir struct {
 	Path       string
