@@ -169,6 +169,7 @@ func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 	case after < box.Done:
 		return nil, entropy.Errorf(entropy.CodeConflict,
 			"job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
+	case after > box.Last && a.job.PreemptRequested: // after a restore; an error could make the attempt end as a success
 	case after > box.Last: // as with the checkpoint of another job: later messages would be skipped
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
 	}

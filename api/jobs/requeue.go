@@ -1,7 +1,9 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -17,7 +19,10 @@ type Requeuer interface {
 
 // Requeue stops the running attempt at a user's request, like a preemption: the job is queued
 // again only when its processes are gone or its lease has ended.
-type Requeue struct{ Operation, Principal string }
+type Requeue struct {
+	Operation, Principal string
+	Message              string // starts with "because"; "" means that a user asked
+}
 
 // requeueMessage completes "stopped" in the message of the attempt.
 const requeueMessage = "because a user requeued the job"
@@ -36,10 +41,10 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true, Stop: ReasonPreempt}, nil
 	}
 	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID,
-		Cause: CauseRequeue, Message: requeueMessage, Operation: c.Operation, Principal: c.Principal})
+		Cause: CauseRequeue, Message: cmp.Or(c.Message, requeueMessage), Operation: c.Operation, Principal: c.Principal})
 	d.Stop = ReasonPreempt
 	return d, nil
 }
 
 // requeued reports whether [Requeue] stopped the attempt.
-func (t *Attempt) requeued() bool { return t.Message == "stopped "+requeueMessage }
+func (t *Attempt) requeued() bool { return strings.HasPrefix(t.Message, "stopped because ") }
