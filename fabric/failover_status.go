@@ -24,7 +24,7 @@ func (c *Control) addFailover(ctx context.Context, st *entropy.Status) {
 		}
 	}
 	if st.Failover == nil && c.cfg.AllowStandby {
-		st.Failover = c.follower.status(c.cfg.sharedSettings())
+		st.Failover = c.follower.status()
 	}
 	if st.Failover != nil && !st.Failover.Ready {
 		alarms.Add(st, alarms.New(alarms.Failover, "", "a failover would not work now: %s", st.Failover.Problem))

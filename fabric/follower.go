@@ -18,8 +18,9 @@ const followerSilence = 10 * time.Second
 
 // follower is what a control plane knows of its asynchronous standby.
 type follower struct {
-	dir string
-	log *slog.Logger
+	dir      string
+	log      *slog.Logger
+	settings func() replica.Settings
 
 	mu      sync.Mutex
 	streams int // open ones
@@ -89,7 +90,7 @@ func (f *follower) count(n int) {
 }
 
 // status says whether the standby could take over; nil if there is none.
-func (f *follower) status(settings replica.Settings) *entropy.FailoverStatus {
+func (f *follower) status() *entropy.FailoverStatus {
 	known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile) // a damaged one names no host
 	if known == nil {
 		return nil
@@ -104,7 +105,7 @@ func (f *follower) status(settings replica.Settings) *entropy.FailoverStatus {
 		s.SeenAt = new(f.seen)
 	}
 	s.Reason = replica.ReasonStandby
-	switch differ := settings.Differences(f.copied.Settings); {
+	switch differ := f.settings().Differences(f.copied.Settings); {
 	case f.damage != nil && f.seen.Sub(f.damagedAt) < followerSilence/2:
 		s.Reason, s.Problem = replica.ReasonPrimary, replica.UnhealthyText(f.damage.Error())
 	case f.streams == 0:

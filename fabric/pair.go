@@ -54,7 +54,8 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	}
 	defer h.dir.Close()
 	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
-		Data: cfg.replica(), LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
+		Data: cfg.replica(), Settings: replica.Recent(cfg.sharedSettings),
+		LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
 	if err = cmp.Or(err, note.Remove(cfg.DataDir, promoteFile)); err != nil {
 		return err
 	}
@@ -173,9 +174,6 @@ func (h *pairHost) Health() error {
 	}
 	return cmp.Or(j.Err(), j.Damage())
 }
-
-// Settings implements [plane.Host].
-func (h *pairHost) Settings() replica.Settings { return h.cfg.sharedSettings() }
 
 // replica returns the data directory as replication examines it.
 func (c ControlConfig) replica() replica.Dir {

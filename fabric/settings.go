@@ -2,14 +2,22 @@ package fabric
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/cluster"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
@@ -20,7 +28,7 @@ func (c ControlConfig) sharedSettings() replica.Settings {
 	secure, _ := c.servesTLS() // it is an error elsewhere
 	c.Executors.Jobs = nil
 	clickHouse := c.Ledger.ClickHouse
-	return replica.NewSettings(map[string]any{
+	values := map[string]any{
 		"--tls": secure || c.MTLS, "--mtls": c.MTLS, "--signed-workers": c.SignedWorkers, "--trust-lan": c.TrustLAN,
 		"--lease-ttl": cmp.Or(c.LeaseTTL, actors.DefaultLeaseTTL), "--heartbeat": c.Heartbeat,
 		"--no-gossip": c.Gossip.Off, "--profile": cmp.Or(c.Gossip.Profile, string(cluster.LAN)), "--no-discovery": c.NoDiscovery,
@@ -38,7 +46,35 @@ func (c ControlConfig) sharedSettings() replica.Settings {
 
 		"--backup-to": c.Backup.To != "", "--backup-every": c.Backup.Every, "--backup-keep": c.Backup.Keep,
 		"--backup-scrub-every": c.Backup.ScrubEvery, "--backup-key-file": content(c.Backup.KeyFile),
-	})
+		"--backup-to(usable)": usableForBackups(c.Backup.To),
+	}
+	executors, _ := json.Marshal(c.Executors) // it was read from JSON
+	for _, m := range hostReference().FindAllStringSubmatch(string(executors), maxReferences) {
+		_, err := builtin.Secret(m[1]).Read()
+		if filepath.IsAbs(m[1]) {
+			_, err = os.Stat(m[1])
+		}
+		values["--executors("+m[1]+")"] = err == nil
+	}
+	return replica.NewSettings(values)
+}
+
+// hostReference matches a JSON string that names a secret or a file of this host.
+var hostReference = lazyregexp.New(`"((?:env:|file:/|/)[^"\s=]{1,100})"`)
+
+// maxReferences keeps the settings within one message of the link.
+const maxReferences = 80
+
+// usableForBackups reports whether this host has the credentials for a bucket, or may write to a directory or create it.
+func usableForBackups(place string) bool {
+	if place == "" || strings.Contains(place, "://") {
+		return place != "" && os.Getenv("AWS_ACCESS_KEY_ID") != ""
+	}
+	for place = filepath.Clean(place); ; place = filepath.Dir(place) {
+		if err := unix.Access(place, unix.W_OK); !errors.Is(err, fs.ErrNotExist) || place == filepath.Dir(place) {
+			return err == nil
+		}
+	}
 }
 
 func readable(path string) bool { return content(path) != "" }

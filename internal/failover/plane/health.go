@@ -90,7 +90,7 @@ func (p *Plane) watchHealth(ctx context.Context) {
 		began = time.Now()
 		p.update(func() { p.health.probing = began })
 		complaint, writes := p.probe()
-		settings, kept := p.host.Settings(), p.cfg.Data.Kept()
+		settings, kept := p.cfg.Settings(), p.cfg.Data.Kept()
 		p.update(func() {
 			h := &p.health
 			if h.lasting = ""; h.last != "" {

@@ -32,8 +32,6 @@ type Host interface {
 	Demote(ctx context.Context, r Record) error
 	// Health returns the running control plane's trouble with its storage, if any.
 	Health() error
-	// Settings returns the settings that both planes should share.
-	Settings() replica.Settings
 	// Position returns the running control plane's position, or "".
 	Position() string
 }
@@ -46,6 +44,7 @@ type Config struct {
 	Witness      string      // the worker that this plane wants as the witness
 	Secure       bool        // the API uses TLS
 	LeaseTTL     time.Duration
+	Settings     func() replica.Settings // those that both planes should share
 	Version      string
 	Logger       *slog.Logger
 }
@@ -123,7 +122,7 @@ func New(cfg Config, host Host, l net.Listener) (*Plane, error) {
 	r, err := ReadRecord(cfg.Dir)
 	p := &Plane{cfg: cfg, host: host, listener: &link.Listener{Listener: l}, record: r, wake: make(chan struct{}, 1),
 		changed: make(chan struct{}), claimAt: time.Now().Add(startClaims), witnesses: make(map[string]sighting),
-		run: rand.Text(), health: health{damaged: make(map[string]bool)}, settings: host.Settings()}
+		run: rand.Text(), health: health{damaged: make(map[string]bool)}, settings: cfg.Settings()}
 	p.checks = cfg.Data.Checks(p.damaged)
 	p.boot, _ = boottime.BootID() // it only serves a warning
 	return p, err

@@ -7,6 +7,9 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // Settings lists the flags that a control plane has set, as words of the form FLAG=DIGEST. It is
@@ -46,4 +49,27 @@ func (s Settings) Differences(other Settings) string {
 // Drops reports whether s is known to lack a flag that other has.
 func (s Settings) Drops(other Settings, flag string) bool {
 	return s != "" && strings.Contains(string(other), flag+"=") && !strings.Contains(string(s), flag+"=")
+}
+
+// Recent returns a function that calls read at most once a second. If read hangs on a network
+// file system, the function returns the previous result.
+func Recent(read func() Settings) func() Settings {
+	var reading sync.Mutex
+	var last atomic.Value
+	last.Store(Settings(""))
+	return func() Settings {
+		if reading.TryLock() {
+			done := make(chan struct{})
+			go func() {
+				last.Store(read())
+				close(done)
+				time.AfterFunc(time.Second, reading.Unlock)
+			}()
+			select {
+			case <-done:
+			case <-time.After(time.Second):
+			}
+		}
+		return last.Load().(Settings)
+	}
 }
