@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"syscall"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -39,6 +41,9 @@ func (p *Plane) follow(ctx context.Context, t *term) {
 		if err != nil && following.Err() == nil {
 			// Its disk has failed. The primary must go on, and this plane must not take over.
 			p.update(func() { p.broken = true })
+			if entropy.ErrorCode(err) == entropy.CodeDiskFull { // its text is about backups
+				err = syscall.ENOSPC
+			}
 			p.fail(fmt.Errorf("it cannot store its copy: %w", err))
 			p.leave(following)
 			pause = 5 * time.Second

@@ -66,19 +66,24 @@ func (h *health) sound() bool {
 func (p *Plane) fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if text := err.Error(); time.Since(p.health.faultAt) >= faultTTL {
-		p.health.fault = text[:min(len(text), 1000)]
+	text := err.Error()
+	if text = text[:min(len(text), 1000)]; time.Since(p.health.faultAt) >= faultTTL {
 		p.cfg.Logger.Error("this control plane is unhealthy", "error", err)
 	}
-	p.health.faultAt = time.Now()
+	p.health.fault, p.health.faultAt = text, time.Now()
 }
 
 // damaged implements [backup.Checks.Damaged].
 func (p *Plane) damaged(rel string, err error) {
-	p.fail(err)
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.health.damaged[rel] = true
+	known := p.health.damaged[rel] && time.Since(p.health.faultAt) < faultTTL
+	if p.health.damaged[rel] = true; known { // the status keeps naming the same file
+		p.health.faultAt = time.Now()
+	}
+	p.mu.Unlock()
+	if !known {
+		p.fail(err)
+	}
 }
 
 // watchHealth probes the disk until ctx ends.

@@ -151,7 +151,7 @@ func (p *Plane) runTerm(ctx, links context.Context) (err error) {
 	r := p.current()
 	t := &term{leads: r.Leads()}
 	t.ctx, t.end = context.WithCancel(links)
-	p.term = t
+	p.term, p.trouble = t, ""
 	p.mu.Unlock()
 	p.writing.Unlock()
 	defer func() {

@@ -143,7 +143,10 @@ func examineStatus(s *entropy.Status) []finding {
 		all = append(all, examineFailover(s.Failover))
 	}
 	for _, alarm := range alarms.Of(s) {
-		if alarm.Kind == alarms.ClickHouseDown {
+		switch alarm.Kind {
+		case alarms.DataKept, alarms.JournalDamaged, alarms.LedgerDamaged, alarms.LedgerUnreadable:
+			all = append(all, finding{"its data", levelFail, alarm.Text, alarm.Hint})
+		case alarms.ClickHouseDown:
 			all = append(all, finding{"ClickHouse", levelWarn, alarms.Line(alarm),
 				"start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})
 		}

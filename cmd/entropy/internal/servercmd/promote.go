@@ -70,7 +70,8 @@ func promoteCommand(a *cli.App) *cobra.Command {
 			a.Notef("the pair is dissolved, and the control plane at %s is fenced; whatever it acknowledged alone is only in its data directory", r.Address)
 		} else if r != nil {
 			return a.One(promotion{Position: pos.String()}, func() error {
-				return a.Printf("Promoted at position %s, with all that the pair acknowledged. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
+				return a.Printf("Promoted at position %s, with all that the pair acknowledged unless this directory was rolled back. %s: entropy control --data %s\n",
+					pos, next, cli.ShellWords([]string{data}))
 			})
 		}
 		held, err := fabric.HeldByTakeover(data)
@@ -90,7 +91,7 @@ func promotionRisk(r *plane.Record) string {
 	case r.Role == failover.Alone || r.Role == failover.Left:
 		return "this plane already serves alone"
 	case r.Paired() && r.Witness == "":
-		return "this plane has everything that the pair acknowledged, unless " + other + " was promoted too"
+		return "this plane has everything that the pair acknowledged, unless " + other + " was promoted too, or this directory is an older snapshot"
 	case r.Paired():
 		return "unless the witness " + r.WitnessName + " confirms the promotion, " + other + " may have continued alone, and what it acknowledged since will be lost"
 	}
