@@ -50,7 +50,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	defer listener.Close()
 	retention.MakeRoomToStart(cfg.DataDir, cfg.Logger) // even the lock needs space
 	if h.dir, err = persistence.OpenDir(cfg.DataDir); err != nil {
-		return cmp.Or(persistence.Check(cfg.DataDir), err)
+		return h.mentionStandby(cmp.Or(persistence.Check(cfg.DataDir), err))
 	}
 	defer h.dir.Close()
 	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
@@ -62,7 +62,16 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go h.obeyPromote(ctx)
-	return h.plane.Run(ctx)
+	return h.mentionStandby(h.plane.Run(ctx))
+}
+
+// mentionStandby returns err. The advice in errors of the storage does not know of a standby, so it logs that.
+func (h *pairHost) mentionStandby(err error) error {
+	paired, _ := IsPaired(h.cfg.DataDir) // a damaged record has its own advice
+	if _, missing := os.Stat(filepath.Join(h.cfg.DataDir, followerFile)); err != nil && (paired || missing == nil) {
+		h.cfg.Logger.Warn("if this data directory is damaged, prefer the standby's copy to a repair or a backup; see docs/operations/disk-failures.md")
+	}
+	return err
 }
 
 // IsPaired reports whether a data directory is half of a synchronous pair.

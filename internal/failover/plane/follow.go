@@ -168,9 +168,10 @@ func (p *Plane) store(ctx context.Context, s *stream, has holdings) error {
 			if r.State = r.Stored(theirs.State); r.Role == failover.Standby {
 				r.WitnessName, r.Self, p.replicated = theirs.Named, cmp.Or(theirs.Dialed, r.Self), r.N
 			}
-			if theirs.StepOut && r.Role == failover.Standby {
+			if (theirs.StepOut || s.tooSlow && theirs.Unhealthy == "") && r.Role == failover.Standby {
 				r.State = r.StepOut()
 			}
+			s.tooSlow = false
 		}); err != nil {
 			return err
 		}

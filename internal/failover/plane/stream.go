@@ -25,6 +25,7 @@ type stream struct {
 	conn *link.Conn
 
 	failed  bool      // the link returned an error
+	tooSlow bool      // the standby keeps the primary from answering
 	rounds  int       // that the standby has stored
 	resumed time.Time // when the last wait for the link ended
 	spoke   time.Time // when the standby last sent anything
@@ -32,7 +33,7 @@ type stream struct {
 
 const (
 	progressInterval = time.Second / 2
-	// A standby that stalls twice within stallWindow would soon lose its pairing, so it gets none.
+	// A standby that stalls twice in a minute would soon lose its pairing, so it gets none for stallWindow.
 	stall       = 1500 * time.Millisecond
 	stallWindow = 30 * time.Second
 )
@@ -52,6 +53,7 @@ func (s *stream) wait(op func() error) error {
 	p.claimAt, p.working = p.claimAt.Add(time.Since(s.resumed)), false
 	if s.rounds > 2 && time.Since(s.resumed) > stall { // the first rounds catch up
 		p.stalls.add()
+		s.tooSlow = time.Since(s.resumed) > refuseAfter && p.stalls.has(2, crashWindow)
 	}
 	p.mu.Unlock()
 	s.conn.Within(streamTimeout)
