@@ -2,6 +2,8 @@ package slurmcmd
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"os"
 	"path"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
@@ -46,6 +49,10 @@ func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 	case b == nil:
 		return cli.Usagef("job %s was not submitted with sbatch; use entropy artifacts get %s", ref, ref)
 	case j.Spec.Project == nil:
+		if _, err := os.Stat(b.Dir.Path); errors.Is(err, fs.ErrNotExist) && submit.InActor(a) {
+			return entropy.Errorf(entropy.CodeNotFound, "job %s was not shipped, and its directory %s does not exist here", ref, b.Dir.Path).
+				WithHint("submit it with --ship")
+		}
 		a.Notef("job %s runs in %s itself, so there is nothing to fetch", ref, cli.Printable(b.Dir.Path))
 		return nil
 	case j.Array == nil && !j.State.Terminal():

@@ -136,6 +136,9 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		return nil
 	}
 	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
+	if err := b.refuseReusedKey(); err != nil {
+		return err
+	}
 	if err := b.noteRepeat(ctx, result.Created); err != nil {
 		b.a.Notef("warning: cannot compare the job with earlier submissions: %v", err)
 	}

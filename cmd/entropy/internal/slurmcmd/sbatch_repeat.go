@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"hash/crc32"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -23,6 +24,23 @@ func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
 		return b.warnOfDuplicate(ctx, created)
 	}
 	return nil
+}
+
+// refuseReusedKey fails if this attempt of an actor has used the key for other work, whose result the caller would get.
+func (b *batchJob) refuseReusedKey() error {
+	if b.sub.IdempotencyKey == "" || !submit.InActor(b.a) {
+		return nil
+	}
+	spec := &b.sub.Spec
+	work := uint64(crc32.ChecksumIEEE(fmt.Append(nil, scriptDigest(spec), spec.Batch.Dir.Path, spec.Env)))
+	return submit.ChangeCounter(b.a, "key-"+string(b.id), func(first *uint64) (uint64, error) {
+		if first != nil && *first != work {
+			return 0, entropy.Errorf(entropy.CodeConflict,
+				"this attempt has used the idempotency key for job %s, with another directory, script or variables; no new job was submitted", b.ref).
+				WithHint("give each child its own key, as in --wrap with a first line of #ENTROPY --idempotency-key KEY")
+		}
+		return work, nil
+	})
 }
 
 func (b *batchJob) noteKnownKey(ctx context.Context) error {
