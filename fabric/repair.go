@@ -60,6 +60,9 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 		}
 	}
 	owner, err := os.Stat(path)
+	if err == nil && r.Damage != "" {
+		err = ControlConfig{DataDir: dir}.replica().NoteRepair(owner)
+	}
 	if err != nil {
 		return r, "", err
 	}

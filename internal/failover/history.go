@@ -8,6 +8,7 @@ type History struct {
 	Event  uint64 `json:"event,omitempty"`  // the row of the newest event whose body is in the ledger
 	At     int64  `json:"at,omitempty"`     // when the ledger received that event, in Unix microseconds
 	Output string `json:"output,omitempty"` // the newest assignment in the database of small output
+	Repair string `json:"repair,omitempty"` // names the newest repair that lost events, which may be old ones
 }
 
 // Mark says how far a pairing has come. The witness records the highest that both planes had,

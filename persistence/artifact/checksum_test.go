@@ -43,6 +43,9 @@ func TestVerifyLogs(t *testing.T) {
 		s.RemoveLogs([]entropy.AssignmentID{"goes"})); err != nil {
 		t.Fatal(err)
 	}
+	if data, _, err := s.ReadLog("small.1", "stdout", 0, 0); entropy.ErrorCode(err) != entropy.CodeConflict {
+		t.Errorf("damaged output reads as %q, %v", data, err)
+	}
 	for range 2 {
 		verify(4, "cut.stdout", "flipped.stdout", "small.1.stdout")
 	}

@@ -85,18 +85,24 @@ func (p *packed) read(a entropy.AssignmentID, stream string) ([]byte, bool, erro
 	}
 	var size int
 	var data []byte
-	err = db.QueryRow("SELECT size, data FROM output WHERE assignment=? AND stream=?", string(a), stream).Scan(&size, &data)
+	var crc sql.Null[uint32]
+	err = db.QueryRow("SELECT size, data, crc FROM "+outputWithChecksum+" WHERE assignment=? AND stream=?", string(a), stream).Scan(&size, &data, &crc)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, false, nil
 	}
-	if err == nil {
-		data, err = expand(data, size)
+	if err != nil {
+		return nil, false, err
 	}
-	return data, err == nil, err
+	if data, err = expand(data, size, crc); err != nil {
+		return nil, false, entropy.Errorf(entropy.CodeConflict, "the stored output is damaged: %v", err).WithHint("a standby or a backup may have an intact copy")
+	}
+	return data, true, nil
 }
 
-// expand returns the output in a row.
-func expand(data []byte, size int) (_ []byte, err error) {
+const outputWithChecksum = "output LEFT JOIN checksum USING (assignment, stream, size)"
+
+// expand returns the output in a row, or an error if it is damaged.
+func expand(data []byte, size int, crc sql.Null[uint32]) (_ []byte, err error) {
 	if len(data) < size {
 		var d *zstd.Decoder
 		if d, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); err == nil {
@@ -106,6 +112,9 @@ func expand(data []byte, size int) (_ []byte, err error) {
 	}
 	if err == nil && len(data) != size {
 		err = fmt.Errorf("it has %d bytes of %d", len(data), size)
+	}
+	if err == nil && crc.Valid && crc.V != crc32.Checksum(data, castagnoli) {
+		err = errors.New("it does not match its checksum")
 	}
 	return data, err
 }

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"net/url"
 	"os"
@@ -53,7 +52,7 @@ func VerifyPacked(ctx context.Context, path string) error {
 		if err := sqlite3.CheckIntegrity(ctx, db); err != nil {
 			return err
 		}
-		rows, err := db.QueryContext(ctx, "SELECT assignment, size, data, crc FROM output LEFT JOIN checksum USING (assignment, stream, size)")
+		rows, err := db.QueryContext(ctx, "SELECT assignment, size, data, crc FROM "+outputWithChecksum)
 		if err != nil {
 			return err
 		}
@@ -66,8 +65,8 @@ func VerifyPacked(ctx context.Context, path string) error {
 			if err := rows.Scan(&assignment, &size, &data, &crc); err != nil {
 				return err
 			}
-			if data, err = expand(data, size); err != nil || crc.Valid && crc.V != crc32.Checksum(data, castagnoli) {
-				return fmt.Errorf("the output of assignment %s does not match its checksum", assignment)
+			if _, err := expand(data, size, crc); err != nil {
+				return fmt.Errorf("the output of assignment %s: %w", assignment, err)
 			}
 		}
 		return rows.Err()

@@ -65,13 +65,13 @@ const (
 	scrubInterval = time.Second
 )
 
-// scrub checks the next pages.
-func (p *pageSums) scrub(db io.ReaderAt) error {
+// scrub checks the next pages, at most limit bytes.
+func (p *pageSums) scrub(db io.ReaderAt, limit int64) error {
 	if p.at(p.next) == nil {
 		p.next = 0
 	}
 	buf := make([]byte, p.page)
-	for end := p.next + scrubBytes; p.next < end; p.next += p.page {
+	for end := p.next + limit; p.next < end; p.next += p.page {
 		if err := p.check(db, buf, p.next); err != nil {
 			return err
 		}

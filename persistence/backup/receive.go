@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,16 +39,17 @@ type Receiver struct {
 	Have   []Stamp
 	Pages  map[string][]byte
 
-	inventory inventory
-	state     State
-	noted     time.Time // when state was last written
-	log       *pageLog
-	partial   string            // the plain file that is being sent whole
-	whole     map[string]string // files that wait for their name: the temporary path by the final one
-	anew      map[string]string // likewise databases, which get it with the commit
-	grown     map[string]record // files that were appended to
-	gone      []string
-	waiting   int64 // bytes of whole files
+	inventory     inventory
+	betweenRounds bool // the last record was a commit
+	state         State
+	noted         time.Time // when state was last written
+	log           *pageLog
+	partial       string            // the plain file that is being sent whole
+	whole         map[string]string // files that wait for their name: the temporary path by the final one
+	anew          map[string]string // likewise databases, which get it with the commit
+	grown         map[string]record // files that were appended to
+	gone          []string
+	waiting       int64 // bytes of whole files
 }
 
 // From reads records until r or ctx ends.
@@ -79,9 +81,9 @@ func (s *Receiver) From(ctx context.Context, r io.Reader) (err error) {
 	for ctx.Err() == nil {
 		rec, err := readRecord(in)
 		if err != nil {
-			return err
+			return cmp.Or(s.lastScrub(), err)
 		}
-		if rec.Commit == nil {
+		if s.betweenRounds = rec.Commit != nil; !s.betweenRounds {
 			err = s.take(rec, in)
 		} else {
 			err = s.commit(ctx, *rec.Commit)

@@ -73,14 +73,8 @@ func (s *Receiver) audit(ctx context.Context) error {
 		}
 	default:
 	}
-	for rel, sums := range v.pages {
-		f, err := os.Open(filepath.Join(s.Dir, rel))
-		if err == nil {
-			err = errors.Join(sums.scrub(f), f.Close())
-		}
-		if err != nil {
-			return s.Checks.report(rel, err)
-		}
+	if err := s.scrubPages(scrubBytes); err != nil {
+		return err
 	}
 	n := 0
 	for rel, size := range v.sizes {
@@ -95,4 +89,34 @@ func (s *Receiver) audit(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (s *Receiver) scrubPages(limit int64) error {
+	for rel, sums := range s.inventory.pages {
+		f, err := os.Open(filepath.Join(s.Dir, rel))
+		if err == nil {
+			err = errors.Join(sums.scrub(f, limit), f.Close())
+		}
+		if err != nil {
+			return s.Checks.report(rel, err)
+		}
+	}
+	return nil
+}
+
+// lastScrubBytes of each database are checked when a stream ends.
+const lastScrubBytes = 16 << 20
+
+// lastScrub checks the databases once more, because a takeover may follow the end of a stream.
+func (s *Receiver) lastScrub() error {
+	if s.Checks == nil || !s.betweenRounds { // the inventory is ahead of the files
+		return nil
+	}
+	if _, err := redo(s.Dir); err != nil {
+		return err
+	}
+	for _, sums := range s.inventory.pages {
+		sums.next = 0
+	}
+	return s.scrubPages(lastScrubBytes)
 }

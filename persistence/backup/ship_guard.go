@@ -172,7 +172,7 @@ func (s *Ship) audit() error {
 		if t.database == nil {
 			continue
 		}
-		if err := t.sums.scrub(t); err != nil {
+		if err := t.sums.scrub(t, scrubBytes); err != nil {
 			return s.Checks.report(rel, err)
 		}
 	}

@@ -77,7 +77,7 @@ func (p *Plane) inspect(ctx context.Context) (*string, error) {
 		p.fail(err)
 		p.leave(ctx)
 	default:
-		p.update(func() { p.broken = p.broken && len(p.health.damaged) > 0 })
+		p.update(func() { p.broken = len(p.health.damaged) > 0 })
 	}
 	return &state.Position, nil
 }

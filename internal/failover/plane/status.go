@@ -119,8 +119,9 @@ func (p *Plane) followerProblem(r Record) string {
 	case p.stream != nil:
 		return "it follows " + other + ", and is not paired yet"
 	case r.Role == failover.Behind:
-		return "it waits for " + other + ", which may have acknowledged work that this copy lacks"
-	case r.Witness == "":
+		return "it waits for " + other + ", which may have acknowledged work that this copy lacks; " +
+			"if that one cannot start, see what a promotion would lose: entropy promote --data " + p.cfg.Dir
+	case r.Witness == "" || !p.mayLead():
 		return "it waits for " + other + "; if that host is gone for good, run: entropy promote --old-is-dead --data " + p.cfg.Dir
 	}
 	return "it waits for " + other + ", or for the witness " + r.WitnessName + " to let it take over"

@@ -22,6 +22,8 @@ import (
 // KeptFolder holds the copies that [Dir.Keep] makes. It is neither replicated nor backed up.
 const KeptFolder = "standby.kept"
 
+const timeInName = "20060102T150405.000Z"
+
 // Keep makes a data directory of its own out of this one, whose history is about to be replaced,
 // and returns its path. Nobody may be writing. Repeating the call makes no second copy.
 func (d Dir) Keep(ctx context.Context) (path string, err error) {
@@ -31,7 +33,7 @@ func (d Dir) Keep(ctx context.Context) (path string, err error) {
 			newest = info.ModTime()
 		}
 	}
-	path = filepath.Join(d.Path, KeptFolder, newest.UTC().Format("20060102T150405.000Z"))
+	path = filepath.Join(d.Path, KeptFolder, newest.UTC().Format(timeInName))
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}

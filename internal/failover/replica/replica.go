@@ -8,12 +8,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -70,7 +74,21 @@ func (d Dir) History(ctx context.Context) (h failover.History, err error) {
 		return h, unreadable(journalFile, err)
 	}
 	return failover.History{Epoch: page.Next.Epoch, Seq: page.Next.Seq, Rows: rows,
-		Event: event.Row, At: max(0, event.ReceivedAt.UnixMicro()), Output: string(output)}, nil
+		Event: event.Row, At: max(0, event.ReceivedAt.UnixMicro()), Output: string(output), Repair: d.lastRepair()}, nil
+}
+
+// repairMark and a time name an empty file. The journal's position does not show that old events were lost.
+const repairMark = journalFile + ".events-lost-"
+
+// NoteRepair records that a repair has lost events, so that a standby keeps them.
+func (d Dir) NoteRepair(owner fs.FileInfo) error {
+	path := d.join(repairMark + time.Now().UTC().Format(timeInName))
+	return errors.Join(atomicfile.Write(path, nil, 0o600), system.GiveTo(path, owner))
+}
+
+func (d Dir) lastRepair() string {
+	names, _ := fs.Glob(os.DirFS(d.Path), repairMark+"*Z") // the pattern is valid
+	return slices.Max(append(names, ""))
 }
 
 func unreadable(rel string, err error) error { return fmt.Errorf("it cannot read %s: %w", rel, err) }
@@ -82,7 +100,7 @@ func (d Dir) Lacks(ctx context.Context, h failover.History) (string, error) {
 		return "", unreadable(journalFile, err)
 	}
 	defer r.Close() //nolint:errcheck // it was only read
-	if h.Epoch != 0 && !r.Contains(Position(h)) {
+	if h.Epoch != 0 && (!r.Contains(Position(h)) || d.lastRepair() > h.Repair) {
 		return journalFile, nil
 	}
 	if at := time.UnixMicro(h.At); h.Event != 0 && (d.LedgerKeep < 0 || time.Since(at) < d.LedgerKeep) {
