@@ -137,6 +137,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 	}
 	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
 	if err := b.refuseReusedKey(); err != nil {
+		b.id = "" // it is not this call's job
 		return err
 	}
 	if err := b.noteRepeat(ctx, result.Created); err != nil {
