@@ -34,7 +34,6 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/fabric/internal/traces"
 	"github.com/entropy-fabric/entropy/internal/connect"
-	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/backup"
@@ -204,7 +203,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		cfg.Heartbeat = time.Second // a witness as quick as that is believed after two seconds of silence
 	}
 	c := &Control{cfg: cfg, secure: secure, overtaken: make(chan entropy.Position, 1),
-		backups: newBackupSchedule(&cfg), follower: follower{dir: cfg.DataDir, log: cfg.Logger, settings: replica.Recent(cfg.sharedSettings)}}
+		backups: newBackupSchedule(&cfg), follower: follower{dir: cfg.DataDir, log: cfg.Logger, settings: cfg.recentSettings(func() bool { return true })}}
 	defer func() {
 		if err != nil {
 			err = c.giveUp(err)

@@ -54,7 +54,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	}
 	defer h.dir.Close()
 	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
-		Data: cfg.replica(), Settings: replica.Recent(cfg.sharedSettings),
+		Data: cfg.replica(), Settings: cfg.recentSettings(func() bool { return h.journal.Load() != nil }),
 		LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
 	if err = cmp.Or(err, note.Remove(cfg.DataDir, promoteFile)); err != nil {
 		return err

@@ -2,13 +2,16 @@ package fabric
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -23,10 +26,12 @@ import (
 )
 
 // sharedSettings returns the settings that a failover must not change. Addresses, paths, sizes and
-// credentials may differ between hosts, so for those only their presence counts.
-func (c ControlConfig) sharedSettings() replica.Settings {
+// credentials may differ between hosts, so for those only their presence counts. Serving says that
+// this process has the ports.
+func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 	secure, _ := c.servesTLS() // it is an error elsewhere
 	c.Executors.Jobs = nil
+	host, _, _ := net.SplitHostPort(c.Listen) // likewise
 	clickHouse := c.Ledger.ClickHouse
 	values := map[string]any{
 		"--tls": secure || c.MTLS, "--mtls": c.MTLS, "--signed-workers": c.SignedWorkers, "--trust-lan": c.TrustLAN,
@@ -46,7 +51,12 @@ func (c ControlConfig) sharedSettings() replica.Settings {
 
 		"--backup-to": c.Backup.To != "", "--backup-every": c.Backup.Every, "--backup-keep": c.Backup.Keep,
 		"--backup-scrub-every": c.Backup.ScrubEvery, "--backup-key-file": content(c.Backup.KeyFile),
-		"--backup-to(usable)": usableForBackups(c.Backup.To),
+
+		"--backup-to (only one host can write there)":                                usableForBackups(c.Backup.To),
+		"--backup-to (it is empty on one host: mount it, or copy the backups there)": hasEntries(c.Backup.To),
+		"--nats-listen (one host cannot use its port: free it, and restart)": !c.Bus.Off && c.Bus.URL == "" &&
+			usablePort(cmp.Or(c.Bus.Listen, net.JoinHostPort(host, defaultBusPort)), serving),
+		"--gossip-listen (one host cannot use its port)": !c.Gossip.Off && isFixed(c.Gossip.Listen) && !usablePort(c.Gossip.Listen, serving),
 	}
 	executors, _ := json.Marshal(c.Executors) // it was read from JSON
 	for _, m := range hostReference().FindAllStringSubmatch(string(executors), maxReferences) {
@@ -54,16 +64,21 @@ func (c ControlConfig) sharedSettings() replica.Settings {
 		if filepath.IsAbs(m[1]) {
 			_, err = os.Stat(m[1])
 		}
-		values["--executors("+m[1]+")"] = err == nil
+		values["--executors (one host lacks "+m[1]+")"] = err == nil
 	}
 	return replica.NewSettings(values)
+}
+
+// recentSettings returns sharedSettings without the risk of hanging.
+func (c ControlConfig) recentSettings(serving func() bool) func() replica.Settings {
+	return replica.Recent(func() replica.Settings { return c.sharedSettings(serving()) })
 }
 
 // hostReference matches a JSON string that names a secret or a file of this host.
 var hostReference = lazyregexp.New(`"((?:env:|file:/|/)[^"\s=]{1,100})"`)
 
 // maxReferences keeps the settings within one message of the link.
-const maxReferences = 80
+const maxReferences = 60
 
 // usableForBackups reports whether this host has the credentials for a bucket, or may write to a directory or create it.
 func usableForBackups(place string) bool {
@@ -75,6 +90,32 @@ func usableForBackups(place string) bool {
 			return err == nil
 		}
 	}
+}
+
+func hasEntries(dir string) bool {
+	entries, _ := os.ReadDir(dir) // a bucket has none on either host
+	return len(entries) > 0
+}
+
+func isFixed(address string) bool { return address != "" && !strings.HasSuffix(address, ":0") }
+
+// usablePort reports whether an address is this host's, with a fixed port that no other program has.
+// It does not bind that port, because a takeover may need it at any moment.
+func usablePort(address string, serving bool) bool {
+	if serving || !isFixed(address) {
+		return isFixed(address)
+	}
+	host, _, _ := net.SplitHostPort(address) // the flags were checked
+	own, err := listen(context.Background(), net.JoinHostPort(host, "0"))
+	if err != nil {
+		return false
+	}
+	defer own.Close()
+	other, err := (&net.Dialer{Timeout: time.Second}).DialContext(context.Background(), "tcp", address)
+	if err == nil {
+		other.Close()
+	}
+	return err != nil
 }
 
 func readable(path string) bool { return content(path) != "" }

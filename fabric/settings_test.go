@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -17,16 +18,26 @@ func TestSettingsCoverWhatTheyName(t *testing.T) {
 	cfg := ControlConfig{Executors: executors, Rules: RulesConfig{File: t.TempDir() + "/rules.yaml"}, Backup: BackupConfig{To: t.TempDir() + "/new"}}
 	t.Setenv("TEST_HOOK", "one")
 	os.WriteFile(cfg.Rules.File, []byte("rules:\n  []\n"), 0o600)
-	primary := cfg.sharedSettings()
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	cfg.Bus.Listen = port.Addr().String()
+	os.MkdirAll(cfg.Backup.To+"/backups", 0o700)
+	primary := cfg.sharedSettings(true)
 
 	t.Setenv("TEST_HOOK", "another")
 	os.WriteFile(cfg.Rules.File, []byte("\ufeffrules:\r\n  []\r\n"), 0o600)
-	if got := cfg.sharedSettings().Differences(primary); got != "" {
+	if got := cfg.sharedSettings(true).Differences(primary); got != "" {
 		t.Errorf("another credential and line ending: %s", got)
 	}
 	t.Setenv("TEST_HOOK", "")
 	cfg.Rules.File, cfg.Backup.To = "missing", os.DevNull+"/backups"
-	if got, want := cfg.sharedSettings().Differences(primary), "--backup-to(usable), --executors(env:TEST_HOOK), --rules"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	got := cfg.sharedSettings(false).Differences(primary)
+	for _, want := range []string{"only one host can write", "empty on one host", "lacks env:TEST_HOOK", "--nats-listen", "--rules"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q does not name %q", got, want)
+		}
 	}
 }

@@ -37,7 +37,7 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 // RunStandbyWith is [RunStandby] for a standby that would take over with cfg. The status of the
 // control plane that it follows names the settings that differ.
 func RunStandbyWith(ctx context.Context, client *entropy.Client, cfg ControlConfig, told func(c backup.Commit, err error)) error {
-	return (&standby{client: client, data: cfg.replica(), told: told, settings: replica.Recent(cfg.withDefaults().sharedSettings)}).run(ctx)
+	return (&standby{client: client, data: cfg.replica(), told: told, settings: cfg.withDefaults().recentSettings(func() bool { return false })}).run(ctx)
 }
 
 // standby is an asynchronous standby.

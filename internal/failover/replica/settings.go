@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// Settings lists the flags that a control plane has set, as words of the form FLAG=DIGEST. It is
+// Settings lists the flags that a control plane has set, as lines of the form FLAG=DIGEST. It is
 // "" if they are unknown, as for an earlier release.
 type Settings string
 
 // NewSettings returns the settings with some values, by flag. A zero value is not set.
 func NewSettings(values map[string]any) Settings {
-	words := []string{"known"}
+	lines := []string{"known"}
 	for flag, value := range values {
 		if !reflect.ValueOf(value).IsZero() {
 			b, _ := json.Marshal(value) // they are plain data
 			sum := sha256.Sum256(b)
-			words = append(words, fmt.Sprintf("%s=%x", flag, sum[:4]))
+			lines = append(lines, fmt.Sprintf("%s=%x", flag, sum[:4]))
 		}
 	}
-	slices.Sort(words)
-	return Settings(strings.Join(words, " "))
+	slices.Sort(lines)
+	return Settings(strings.Join(lines, "\n"))
 }
 
 // Differences lists the flags that differ, or returns "".
@@ -36,9 +36,9 @@ func (s Settings) Differences(other Settings) string {
 		return ""
 	}
 	var flags []string
-	ours, theirs := strings.Fields(string(s)), strings.Fields(string(other))
-	for _, word := range slices.Concat(ours, theirs) {
-		if flag, _, _ := strings.Cut(word, "="); slices.Contains(ours, word) != slices.Contains(theirs, word) {
+	ours, theirs := strings.Split(string(s), "\n"), strings.Split(string(other), "\n")
+	for _, line := range slices.Concat(ours, theirs) {
+		if flag, _, _ := strings.Cut(line, "="); slices.Contains(ours, line) != slices.Contains(theirs, line) {
 			flags = append(flags, flag)
 		}
 	}
