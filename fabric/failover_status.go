@@ -26,9 +26,19 @@ func (c *Control) addFailover(ctx context.Context, st *entropy.Status) {
 	if st.Failover == nil && c.cfg.AllowStandby {
 		st.Failover = c.follower.status()
 	}
+	if f := st.Failover; f != nil && f.Ready && c.lacksBusPort() {
+		f.Ready, f.Reason = false, replica.ReasonPrimary
+		f.Problem = "port " + defaultBusPort + " was taken on this control plane's host, so NATS clients do not find it; free the port, and restart it"
+	}
 	if st.Failover != nil && !st.Failover.Ready {
 		alarms.Add(st, alarms.New(alarms.Failover, "", "a failover would not work now: %s", st.Failover.Problem))
 	}
+}
+
+// lacksBusPort reports whether the embedded NATS server had to move from its default port.
+func (c *Control) lacksBusPort() bool {
+	url := c.BusURL()
+	return url != "" && c.cfg.Bus.URL == "" && c.cfg.Bus.Listen == "" && isFixed(":"+defaultBusPort) && !strings.HasSuffix(url, ":"+defaultBusPort)
 }
 
 // strandedWorkers names the live workers that might not follow a failover of the pair, or returns "".

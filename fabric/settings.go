@@ -52,8 +52,8 @@ func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 		"--backup-to": c.Backup.To != "", "--backup-every": c.Backup.Every, "--backup-keep": c.Backup.Keep,
 		"--backup-scrub-every": c.Backup.ScrubEvery, "--backup-key-file": content(c.Backup.KeyFile),
 
-		"--backup-to (only one host can write there)":                                usableForBackups(c.Backup.To),
-		"--backup-to (it is empty on one host: mount it, or copy the backups there)": hasEntries(c.Backup.To),
+		"--backup-to (only one host can write there)":                                   usableForBackups(c.Backup.To),
+		"--backup-to (the hosts see different backups: mount the location, or copy it)": backupLocation(c.Backup.To),
 		"--nats-listen (one host cannot use its port: free it, and restart)": !c.Bus.Off && c.Bus.URL == "" &&
 			usablePort(cmp.Or(c.Bus.Listen, net.JoinHostPort(host, defaultBusPort)), serving),
 		"--gossip-listen (one host cannot use its port)": !c.Gossip.Off && isFixed(c.Gossip.Listen) && !usablePort(c.Gossip.Listen, serving),
@@ -83,7 +83,7 @@ const maxReferences = 60
 // usableForBackups reports whether this host has the credentials for a bucket, or may write to a directory or create it.
 func usableForBackups(place string) bool {
 	if place == "" || strings.Contains(place, "://") {
-		return place != "" && os.Getenv("AWS_ACCESS_KEY_ID") != ""
+		return place != "" && os.Getenv("AWS_ACCESS_KEY_ID") != "" //nolint:forbidigo // package backup reads it too
 	}
 	for place = filepath.Clean(place); ; place = filepath.Dir(place) {
 		if err := unix.Access(place, unix.W_OK); !errors.Is(err, fs.ErrNotExist) || place == filepath.Dir(place) {
@@ -92,9 +92,12 @@ func usableForBackups(place string) bool {
 	}
 }
 
-func hasEntries(dir string) bool {
-	entries, _ := os.ReadDir(dir) // a bucket has none on either host
-	return len(entries) > 0
+// backupLocation returns the identity of the backups in a directory. It is "" for a bucket.
+func backupLocation(place string) string {
+	if place == "" {
+		return ""
+	}
+	return content(filepath.Join(place, "format"))
 }
 
 func isFixed(address string) bool { return address != "" && !strings.HasSuffix(address, ":0") }

@@ -24,7 +24,8 @@ func TestSettingsCoverWhatTheyName(t *testing.T) {
 	}
 	defer port.Close()
 	cfg.Bus.Listen = port.Addr().String()
-	os.MkdirAll(cfg.Backup.To+"/backups", 0o700)
+	os.Mkdir(cfg.Backup.To, 0o700)
+	os.WriteFile(cfg.Backup.To+"/format", []byte(`{"id":"nas"}`), 0o600)
 	primary := cfg.sharedSettings(true)
 
 	t.Setenv("TEST_HOOK", "another")
@@ -35,7 +36,7 @@ func TestSettingsCoverWhatTheyName(t *testing.T) {
 	t.Setenv("TEST_HOOK", "")
 	cfg.Rules.File, cfg.Backup.To = "missing", os.DevNull+"/backups"
 	got := cfg.sharedSettings(false).Differences(primary)
-	for _, want := range []string{"only one host can write", "empty on one host", "lacks env:TEST_HOOK", "--nats-listen", "--rules"} {
+	for _, want := range []string{"only one host can write", "different backups", "lacks env:TEST_HOOK", "--nats-listen", "--rules"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q does not name %q", got, want)
 		}

@@ -84,7 +84,7 @@ func (s *Server) FailoverObstacle(w *entropy.WorkerInfo) string {
 	case planes != addressesOf(s.conf.Pair):
 		return "the connection to the standby is not checked yet"
 	case reached != "true":
-		return "the standby's port is unreachable from there; open it, or add an address of the standby to --server"
+		return "the standby's port was unreachable at the last heartbeat; if that lasts, open it, or add an address of the standby to --server"
 	}
 	return ""
 }

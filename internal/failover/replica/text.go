@@ -22,5 +22,5 @@ func UnhealthyText(problem string) string {
 
 // SettingsText tells an operator which flags differ on a standby.
 func SettingsText(standby, flags string) string {
-	return standby + " has other settings for " + flags + "; give both the same flags, files and environment variables"
+	return standby + " differs from this control plane in " + flags + "; see docs/operations/failover.md"
 }

@@ -30,8 +30,9 @@ is automatic. Otherwise, if the control plane fails permanently, run this on the
 
 The standby process then becomes the control plane. It therefore accepts all flags of
 entropy control; set at least --listen. Keep starting each host with its usual command: the
-data directory records its role. Clients and workers fail over if their --server lists both
-addresses, separated by a comma. See docs/operations/failover.md.`
+data directory records its role. With --sync, workers and logged-in clients learn both
+addresses. Otherwise list both in their --server, separated by a comma.
+See docs/operations/failover.md.`
 
 func standbyCommand(a *cli.App) *cobra.Command {
 	var f controlFlags
