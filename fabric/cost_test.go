@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
@@ -60,7 +61,13 @@ func TestCostOfAJob(t *testing.T) { // not beside others: their allocations woul
 			}
 		}
 		done += int64(n)
+		interval := 50 * time.Millisecond
+		poll := time.NewTicker(interval)
+		defer poll.Stop()
 		await.Until(t, "everybody has seen all jobs", func() bool {
+			<-poll.C
+			interval += interval / 2 // each look allocates, so their number must not follow the machine's speed
+			poll.Reset(interval)
 			for _, s := range c.Outbox() {
 				if s.Lag > 0 {
 					return false
