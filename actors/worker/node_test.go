@@ -251,9 +251,11 @@ func TestInputs(t *testing.T) {
 			}
 		})
 	}
-	if f.calls["blob"] != 1 {
-		t.Errorf("the input was fetched %d times", f.calls["blob"])
-	}
+	f.do(func() {
+		if f.calls["blob"] != 1 {
+			t.Errorf("the input was fetched %d times", f.calls["blob"])
+		}
+	})
 }
 
 // proves W-6: a log that is followed goes on over what is left out of it, while the

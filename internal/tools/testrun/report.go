@@ -78,6 +78,9 @@ func (r *report) read(from io.Reader) (failed bool) {
 		switch name := e.name(); e.Action {
 		case "run", "output":
 			output[name] += e.Output
+			if strings.Contains(output[name], "WARNING: DATA RACE") && strings.HasPrefix(e.Output, "==========") {
+				r.printf("%s", output[name]) // go test may attribute the report to a test that passes
+			}
 		case "build-output":
 			r.printf("%s", e.Output)
 		case "pass", "fail", "skip":
