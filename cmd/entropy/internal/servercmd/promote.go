@@ -111,6 +111,9 @@ func examineRole(dir string) []finding {
 			"run entropy standby --sync with a new --data directory"}}
 	}
 	f := finding{"pair", levelOK, "this plane is " + string(r.Role) + "; its partner is at " + r.Address, ""}
+	if r.Role == failover.Behind {
+		f.Level, f.Advice = levelWarn, "this plane cannot take over; its log says what it waits for"
+	}
 	if !r.Leads() {
 		f.Finding += "; if no plane serves, start the partner, or see what this would lose: entropy promote --data " + cli.ShellWords([]string{dir})
 	}
