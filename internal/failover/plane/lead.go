@@ -19,12 +19,12 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 	if err := p.readHistory(t.ctx); err != nil && p.snapshot().Paired() && t.ctx.Err() == nil {
 		p.fail(err)
 	}
-	t.streams.Go(func() { p.watchHistory(t.ctx) })
 	// A plane that is alone opens first, which may replace a damaged ledger.
 	p.update(func() { t.ready = p.current().Paired() })
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(t.ctx, stop)()
+	t.streams.Go(func() { p.watchHistory(serving) })
 	// An orderly stop still commits. It must not wait long for a standby that is gone.
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(refuseAfter, func() { p.update(func() { t.closed = true }) }) })()
 	if p.snapshot().Forced != 0 { // the partner may have been promoted since

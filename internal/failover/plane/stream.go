@@ -26,7 +26,7 @@ type stream struct {
 
 	failed  bool      // the link returned an error
 	tooSlow bool      // the standby keeps the primary from answering
-	rounds  int       // that the standby has stored
+	rounds  int       // completed so far
 	resumed time.Time // when the last wait for the link ended
 	spoke   time.Time // when the standby last sent anything
 }

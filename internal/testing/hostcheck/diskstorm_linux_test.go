@@ -165,10 +165,13 @@ func diskStorm(t *testing.T) {
 	finish := p.load(stormWork)
 	random := rand.New(rand.NewPCG(*stormSeed, 3))
 	var strikes []string
-	for i, kind := range slices.Sorted(maps.Keys(diskFaults)) {
-		for j, role := range []string{"primary", "standby", "witness"} {
-			name := kind + "/" + role
-			if *stormFaults != "" && regexp.MustCompile(*stormFaults).MatchString(name) || *stormFaults == "" && (testenv.Count(0, 1) == 1 || j == []int{0, 0, 0, 1, 0, 0, 2, 0, 1}[i]) {
+	chosen := *stormFaults
+	if chosen == "" && testenv.Tier() != "" { // each kind once
+		chosen = "(errors|loop|erased|bytes|frozen|writes)/primary|(at rest|snapshot)/standby|full/witness"
+	}
+	for _, kind := range slices.Sorted(maps.Keys(diskFaults)) {
+		for _, role := range []string{"primary", "standby", "witness"} {
+			if name := kind + "/" + role; regexp.MustCompile(chosen).MatchString(name) {
 				strikes = append(strikes, name)
 			}
 		}
@@ -212,6 +215,25 @@ func rolledBackStartsFirst(t *testing.T) {
 		p.paired()
 		p.has(id)
 	}
+}
+
+// A primary is damaged while it runs alone. The standby that returns keeps its older, sound copy.
+func twoFaults(t *testing.T) {
+	p := newPairLab(t, true, "")
+	p.note("early")
+	primary, standby := p.paired()
+	p.kill(standby)
+	p.note("late")
+	p.end(syscall.SIGTERM, primary)
+	p.Sh("LC_ALL=C sed -i s/job:early/job:earth/g %s/journal.db*", primary)
+	p.up(standby)
+	p.awaitRole(standby, "behind")
+	p.up(primary)
+	p.running[primary].Wait()
+	p.kill(standby)
+	p.Sh("entropy promote --old-is-dead --data %s && entropy verify --data %[1]s", standby)
+	p.up(standby)
+	p.has("early")
 }
 
 // A large upload and a tree of small files cross a link of 10 Mbit/s. Whether the pairing lasts

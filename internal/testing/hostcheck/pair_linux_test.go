@@ -22,7 +22,7 @@ func TestPair(t *testing.T) {
 	for name, scenario := range map[string]func(*testing.T){
 		"primary killed": primaryKilled, "links cut": linksCut, "power cuts": powerCuts, "witness": witnessFails,
 		"disks": disksFail, "no witness": noWitness, "storm": storm, "unflushed data": unflushedDataLost,
-		"disk storm": diskStorm, "rolled back": rolledBackStartsFirst, "slow link": slowLink,
+		"disk storm": diskStorm, "rolled back": rolledBackStartsFirst, "slow link": slowLink, "two faults": twoFaults,
 	} {
 		all.Go(func() { t.Run(name, scenario) })
 	}
