@@ -1127,6 +1127,7 @@ const (
 	CauseNoAck        = jobs.CauseNoAck
 	CauseRefused      = jobs.CauseRefused
 	CauseTransient    = jobs.CauseTransient
+	CauseReturned     = jobs.CauseReturned
 	CauseContract     = jobs.CauseContract
 	CauseOutage       = jobs.CauseOutage
 	CauseProgress     = jobs.CauseProgress
@@ -1392,6 +1393,11 @@ type Settle = jobs.Settle
 //
 // See [jobs.Preempt].
 type Preempt = jobs.Preempt
+
+// Grant permits a worker to start an assignment without an ACK.
+//
+// See [jobs.Grant].
+type Grant = jobs.Grant
 
 // Limits of the remedies for one job.
 //

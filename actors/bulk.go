@@ -66,8 +66,19 @@ func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Opera
 	return s.operate(ctx, &jobOperation{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
 }
 
-// operate carries out an operation, unless it is a repeat.
+// operate carries out an operation, and returns once a canceled or held job can no longer start.
 func (s *System) operate(ctx context.Context, o *jobOperation) (*entropy.Job, error) {
+	j, err := s.record(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	jobs := []*entropy.Job{j}
+	err = s.awaitRecalls(ctx, jobs)
+	return jobs[0], err
+}
+
+// record commits an operation, unless it is a repeat.
+func (s *System) record(ctx context.Context, o *jobOperation) (*entropy.Job, error) {
 	record, done, err := s.ops.Lookup(ctx, o.op, o.verb, entropy.Entity(entropy.KindJob, string(o.id)))
 	if err != nil {
 		return nil, err
@@ -131,7 +142,20 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 		}
 	}
 	reply := entropy.BulkReply{Matched: int64(len(ids) + unmade), Items: make([]entropy.BulkItem, len(ids)), Next: next}
-	jobdir.Parallel(len(ids), func(i int) { reply.Items[i] = s.bulkItem(ctx, &r, ids[i]) })
+	jobs, errs := make([]*entropy.Job, len(ids)), make([]error, len(ids))
+	jobdir.Parallel(len(ids), func(i int) { jobs[i], errs[i] = s.bulkItem(ctx, &r, ids[i]) })
+	if err := s.awaitRecalls(ctx, jobs); err != nil {
+		return entropy.BulkReply{}, err
+	}
+	for i, j := range jobs {
+		item := &reply.Items[i]
+		if item.ID, item.Error = ids[i], entropy.AsError(errs[i]); errs[i] != nil {
+			continue
+		}
+		if item.State = j.State; r.Verb == entropy.VerbRetry {
+			item.New = j.ID
+		}
+	}
 	return reply, nil
 }
 
@@ -178,26 +202,15 @@ func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (repl
 }
 
 // bulkItem carries out the request's verb on one job.
-func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entropy.JobID) entropy.BulkItem {
+func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entropy.JobID) (*entropy.Job, error) {
 	op := partOf(ctx, r.Operation, id)
-	var j *entropy.Job
-	var err error
 	switch {
 	case r.Resume:
-		j, err = s.resume(ctx, id, op)
+		return s.resume(ctx, id, op)
 	case r.Verb == entropy.VerbRetry:
-		j, err = s.Retry(ctx, id, op)
-	default:
-		j, err = s.operate(ctx, newJobOperation(ctx, r.Verb, id, op, r.Priority))
+		return s.Retry(ctx, id, op)
 	}
-	item := entropy.BulkItem{ID: id, Error: entropy.AsError(err)}
-	if err == nil {
-		item.State = j.State
-		if r.Verb == entropy.VerbRetry {
-			item.New = j.ID
-		}
-	}
-	return item
+	return s.record(ctx, newJobOperation(ctx, r.Verb, id, op, r.Priority))
 }
 
 // operateOnArray carries out an operation on every unfinished member of an array.
@@ -228,12 +241,15 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 	jobdir.Parallel(len(open), func(i int) {
 		part := *o
 		part.id, part.op = open[i].ID, partOf(ctx, o.op, open[i].ID)
-		_, errs[i] = s.operate(ctx, &part)
+		open[i], errs[i] = s.record(ctx, &part)
 	})
 	for _, err := range errs {
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict { // it ended meanwhile
 			return nil, err
 		}
+	}
+	if err := s.awaitRecalls(ctx, open); err != nil {
+		return nil, err
 	}
 	return s.jobs.Find(ctx, whole.ID)
 }

@@ -111,7 +111,7 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.C
 	ctx, cancel := context.WithTimeout(ctx, r.Wait.D()+decideWithin)
 	defer cancel()
 	q := p.s.scheduler.Ask(ctx, &scheduler.Claim{Worker: w.ID,
-		Incarnation: r.Incarnation, Seq: r.ClaimSeq, Want: r.Want, Ahead: r.Ahead, Wait: r.Wait.D(), Idle: !w.Schedulable()})
+		Incarnation: r.Incarnation, Seq: r.ClaimSeq, Want: r.Want, Ahead: r.Ahead, Grants: r.Grants, Wait: r.Wait.D(), Idle: !w.Schedulable()})
 	v, err := q.Await(ctx)
 	if err != nil {
 		return nil, nil, err

@@ -35,7 +35,7 @@ func (r *refusals) changed(before, j *entropy.Job) {
 	defer r.mu.Unlock()
 	switch a := j.LastAttempt(); {
 	case a == nil:
-	case a.End == "":
+	case a.End == "", a.End == entropy.EndSucceeded:
 		delete(r.workers, a.WorkerID)
 	case a.End == entropy.EndReleased && a.Message != "" && len(a.Members) == 0 && !j.State.Terminal() && !j.Excludes(a.WorkerID):
 		if r.workers == nil {

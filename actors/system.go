@@ -210,7 +210,8 @@ func (s *System) spawn() (err error) {
 		LeaseTTL: s.cfg.LeaseTTL, Heartbeat: s.cfg.Heartbeat, TakenOver: s.cfg.TakenOver,
 		Epoch: s.cfg.Journal.Position().Epoch, ClusterID: s.cfg.Journal.ClusterID(), Logger: s.cfg.Logger}}
 	s.scheduler, err = s.host.Spawn("scheduler", func() es.Actor {
-		return scheduler.New(scheduler.Config{Jobs: port, Load: s.loadPlan, LeaseTTL: s.cfg.LeaseTTL, Now: s.clock.Now, Logger: s.cfg.Logger})
+		return scheduler.New(scheduler.Config{Recall: s.registry.Recall,
+			Jobs: port, Load: s.loadPlan, LeaseTTL: s.cfg.LeaseTTL, Now: s.clock.Now, Logger: s.cfg.Logger})
 	})
 	if err != nil {
 		return err

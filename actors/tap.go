@@ -156,7 +156,7 @@ func (s *System) followJob(before, j *entropy.Job) {
 
 // wakeWaiters wakes the calls that wait for a job.
 func (s *System) wakeWaiters(before, j *entropy.Job) {
-	if j.State.Terminal() || j.State == entropy.Running && (before == nil || before.State != entropy.Running) {
+	if j.State.Terminal() || recalled(before) || j.State == entropy.Running && (before == nil || before.State != entropy.Running) {
 		s.bell.Ring(bell.JobKey(j.ID))
 	}
 	if j.State.Terminal() {

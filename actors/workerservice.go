@@ -72,7 +72,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
 	reply.Evacuations = true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
-	reply.SaveSchedules, reply.Ahead, reply.Attachments = true, true, true
+	reply.SaveSchedules, reply.Ahead, reply.Attachments, reply.Grants = true, true, true, true
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
 		err = cmp.Or(s.addLeaseTTLs(ctx, r.Inventory, reply.Held), s.saveHeard(ctx, id))
@@ -168,7 +168,7 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 	}
 	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		h := r.Items[i]
-		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w}
+		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w, Ran: h.Ran.D()}
 		if h.Place != nil {
 			ack.Place = *h.Place
 		}

@@ -12,12 +12,16 @@ import (
 // stopAssignment asks a session to have an assignment ended.
 type stopAssignment struct{ entropy.StopDirective }
 
+// recallGrants asks a session to have its worker return the grants that it has not started.
+type recallGrants struct{}
+
 // directives is what a worker should do now, and who waits to hear of it.
 type directives struct {
 	version uint64
 	stops   map[entropy.AssignmentID]*stop
 	saves   map[entropy.AssignmentID]string // see entropy.SaveDirective
 	drain   bool
+	recall  uint64
 	polls   []waiting
 
 	evacuation entropy.EvacuationOrder // zero: none
@@ -41,7 +45,7 @@ func newDirectives(clock func() time.Time) directives {
 }
 
 func (d *directives) now() entropy.Directives {
-	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order(), Save: d.saveList()}
+	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order(), Save: d.saveList(), Recall: d.recall}
 	for id, s := range d.stops {
 		out.Stop = append(out.Stop, entropy.StopDirective{AssignmentID: id, Reason: s.reason})
 	}
@@ -93,6 +97,7 @@ func (d *directives) prune(held []entropy.Held) {
 // reset forgets the stops of an agent process that is gone.
 func (d *directives) reset() {
 	clear(d.stops)
+	d.recall = 0
 	d.changed()
 }
 
@@ -112,6 +117,14 @@ func (d *directives) answer() *entropy.Directives {
 func (d *directives) over(m pollOver) {
 	m.reply.Send(d.answer(), nil)
 	d.polls = slices.DeleteFunc(d.polls, func(p waiting) bool { return p.reply == m.reply || !p.reply.Waiting() })
+}
+
+// onRecall recalls the grants of all claims so far, including one whose answer is on its way.
+func (s *Session) onRecall() {
+	if s.claim != nil && s.claim.seq > s.directives.recall {
+		s.directives.recall = s.claim.seq
+		s.directives.changed()
+	}
 }
 
 func (s *Session) onPoll(c *es.Context, m *Poll) {

@@ -236,6 +236,9 @@ func (r *Registry) Stop(w entropy.WorkerID, d entropy.StopDirective) {
 	r.session(w).Tell(stopAssignment{d})
 }
 
+// Recall asks a worker to return the grants that it has not started.
+func (r *Registry) Recall(w entropy.WorkerID) { r.session(w).Tell(recallGrants{}) }
+
 func (r *Registry) session(w entropy.WorkerID) es.Ref {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -173,6 +173,8 @@ func (s *Session) Receive(c *es.Context) {
 		s.directives.addSave(m)
 	case stopAssignment:
 		s.directives.add(m.StopDirective)
+	case recallGrants:
+		s.onRecall()
 	case *Verdict:
 		s.onVerdict(m)
 	case *Register, *Leave, *SetMode, *Judge, *Restrict:

@@ -102,7 +102,7 @@ func (s *Session) lose(w *entropy.Worker, m mark, now time.Time) *appended {
 func (s *Session) endEarly(w *entropy.Worker, h entropy.Held) error {
 	ctx := context.Background()
 	j, err := s.cfg.Jobs.Live(ctx, h)
-	if err != nil || j == nil || !j.Lease.Acked {
+	if err != nil || j == nil || !j.Lease.Acked && !j.Granted() {
 		return err
 	}
 	return s.cfg.Jobs.EndLease(ctx, h.JobID, entropy.EndLease{AssignmentID: h.AssignmentID, Cause: entropy.CauseWorkerLost, Before: w.Incarnation + 1,

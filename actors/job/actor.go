@@ -258,13 +258,13 @@ func (a *Actor) follow(c *es.Context, d *entropy.Decision) {
 		a.assignment, a.renewedAt = l.AssignmentID, a.cfg.Listening()
 		a.ackBy = 0
 		if !l.Acked {
-			a.ackBy = a.renewedAt + a.ackTimeout()
+			a.ackBy = a.renewedAt + a.job.AckTimeout()
 		}
 		a.arm(c)
 	case l.Acked && a.ackBy != 0:
 		// The ACK renews the lease. The timer stays: it looks again when it fires,
 		// and most jobs have ended by then.
-		a.ackBy, a.renewedAt = 0, a.cfg.Listening()
+		a.ackBy, a.renewedAt, a.presumed = 0, a.cfg.Listening(), nil
 		if a.timer == nil {
 			a.arm(c)
 		}
@@ -273,5 +273,3 @@ func (a *Actor) follow(c *es.Context, d *entropy.Decision) {
 		a.cfg.Fleet.Stop(l.WorkerID, entropy.StopDirective{AssignmentID: l.AssignmentID, Reason: d.Stop})
 	}
 }
-
-func (a *Actor) ackTimeout() time.Duration { return a.job.Spec.AckTimeoutOrDefault() }

@@ -15,8 +15,13 @@ import (
 func (a *Actor) arm(c *es.Context) {
 	a.stopTimer()
 	left := a.leaseLeft()
-	if a.ackBy != 0 {
-		left = min(left, a.ackBy-a.cfg.Listening())
+	switch ack := a.ackBy - a.cfg.Listening(); {
+	case a.job.Granted():
+		if ack > 0 || len(a.presumed) > 0 { // see defersEnd
+			left = ack
+		}
+	case a.ackBy != 0:
+		left = min(left, ack)
 	}
 	a.timer = c.After(max(left, time.Millisecond), tick{a.assignment})
 }
@@ -50,14 +55,17 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 		return
 	}
 	var end entropy.JobCommand
-	switch {
-	case a.leaseLeft() <= 0:
+	switch granted := a.job.Granted(); {
+	case granted && a.ackBy > a.cfg.Listening():
+		a.arm(c)
+		return
+	case a.leaseLeft() <= 0, granted && len(a.presumed) > 0:
 		end = a.expiry(a.quietest())
-	case a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
+	case !granted && a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
 		id := cmp.Or(a.several.gathering.Missing(a.job.Members()), a.assignment)
 		worker := a.job.Holder(id)
 		end = entropy.GiveBack{AssignmentID: id, WorkerID: worker, Cause: entropy.CauseNoAck,
-			Message: "no ACK from " + string(worker) + " within " + a.ackTimeout().String()}
+			Message: "no ACK from " + string(worker) + " within " + a.job.AckTimeout().String()}
 	default:
 		a.arm(c)
 		return
@@ -105,7 +113,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 	}
 	if a.renew(m) {
 		delete(a.presumed, m.AssignmentID)
-		if !a.job.Ending() {
+		if granted := a.job.Granted(); granted && m.Spooled || !granted && !a.job.Ending() { // a completion implies the start
 			return
 		}
 	} else if m.Spooled && (a.reload(c) != nil || !a.job.AwaitsCheckpoint(m.AssignmentID)) {

@@ -26,6 +26,10 @@ func (a *Actor) execute(c *es.Context, s step) {
 		s.then(c, nil, err)
 		return
 	}
+	if a.defersEnd(s.cmd) {
+		s.then(c, &Outcome{Job: a.job, Decision: entropy.Decision{Repeat: true}}, nil)
+		return
+	}
 	d, err := a.job.Decide(a.informed(s.cmd), a.cfg.Now())
 	if err != nil {
 		s.then(c, nil, err)

@@ -33,7 +33,7 @@ type Snapshot struct {
 	Each func(f func(*entropy.Job)) error
 }
 
-// Config configures the [Actor]. Every field is required.
+// Config configures the [Actor]. Every field but Recall is required.
 type Config struct {
 	Jobs Jobs
 	// Load reads where things stand. It is called when the actor starts.
@@ -41,6 +41,9 @@ type Config struct {
 	LeaseTTL time.Duration
 	Now      func() time.Time
 	Logger   *slog.Logger
+	// Recall asks a worker to return the grants that it has not started, and must not block.
+	// Without it, no job is granted.
+	Recall func(entropy.WorkerID)
 }
 
 // Commit tells the scheduler what was committed, in commit order: jobs that have
@@ -75,6 +78,8 @@ func Concerns(before, after *entropy.Job) bool {
 		return !was || before.Priority() != after.Priority() || len(before.Excluded) != len(after.Excluded) || !before.EligibleAt.Equal(*after.EligibleAt)
 	case was && after.State != entropy.Assigned:
 		return true
+	case after.Granted() && !was: // it was canceled, held or reprioritized
+		return true
 	case after.Spec.Nodes != nil && after.Lease != nil && savedSince(before, after): // it may go on with more hosts
 		return true
 	case before != nil && before.Lease != nil:
@@ -98,7 +103,8 @@ type Claim struct {
 	Incarnation uint64
 	Seq         uint64
 	Want        int
-	Ahead       int // how many jobs to earmark for it as well
+	Ahead       int  // how many jobs to earmark for it as well
+	Grants      bool // the worker accepts them
 	Wait        time.Duration
 	Idle        bool // the worker may get nothing now: only wait
 }

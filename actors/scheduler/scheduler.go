@@ -159,7 +159,12 @@ func (a *Actor) onClaim(c *es.Context, m *Claim) {
 	a.last++
 	cl := &claim{Claim: *m, number: a.last, reply: c.Defer(), offered: make(map[entropy.JobID]bool), rank: make(map[entropy.JobID]int)}
 	a.claims[cl.number] = cl
-	offered := !m.Idle && a.offer(c, cl)
+	a.plan.SetGrants(m.Worker, m.Grants && a.cfg.Recall != nil && a.cfg.LeaseTTL >= minGrantTTL)
+	if !m.Idle {
+		a.offer(c, cl)
+		a.grant(c, cl)
+	}
+	offered := len(cl.offered) > 0
 	if !m.Idle && m.Ahead > 0 {
 		cl.ahead = a.plan.Earmark(m.Worker, m.Ahead, newAssignment, a.cfg.Now())
 	}
@@ -171,6 +176,7 @@ func (a *Actor) onClaim(c *es.Context, m *Claim) {
 	if !m.Idle && !offered {
 		a.waiting = append(a.waiting, cl)
 		a.offerSeveral(c)
+		a.recall()
 	}
 }
 
@@ -195,17 +201,23 @@ func (a *Actor) onConfirm(c *es.Context, m *Confirm) {
 func (a *Actor) match(c *es.Context) {
 	a.offerSeveral(c)
 	a.preferCached()
-	rest := a.waiting[:0]
-	for _, cl := range a.waiting {
-		switch {
-		case !cl.reply.Waiting():
+	var served []*claim
+	a.waiting = slices.DeleteFunc(a.waiting, func(cl *claim) bool {
+		if !cl.reply.Waiting() {
 			delete(a.claims, cl.number) // it has no offers out, so nothing is lost
-		case !a.plan.Worthwhile(cl.Worker) || !a.offer(c, cl):
-			rest = append(rest, cl)
+			return true
 		}
+		if a.plan.Worthwhile(cl.Worker) {
+			a.offer(c, cl)
+			served = append(served, cl)
+		}
+		return false
+	})
+	for _, cl := range served { // free slots anywhere come first
+		a.grant(c, cl)
 	}
-	clear(a.waiting[len(rest):])
-	a.waiting = rest
+	a.waiting = slices.DeleteFunc(a.waiting, func(cl *claim) bool { return len(cl.offered) > 0 })
+	a.recall()
 	a.plan.Settled()
 }
 
@@ -224,12 +236,17 @@ func (a *Actor) preferCached() {
 // offer offers jobs to a claim and reports whether any fitted.
 func (a *Actor) offer(c *es.Context, cl *claim) bool {
 	chosen := a.plan.Pick(cl.Worker, cl.Want-len(cl.got), a.cfg.Now())
+	a.send(c, cl, chosen)
+	return len(chosen) > 0
+}
+
+// send offers leases to the jobs that were chosen for a claim.
+func (a *Actor) send(c *es.Context, cl *claim, chosen []planner.Choice) {
 	for _, x := range chosen {
 		cl.offered[x.ID], cl.rank[x.ID] = true, len(cl.rank)
 		a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: newAssignment(), WorkerID: cl.Worker, Incarnation: cl.Incarnation,
-			ClaimSeq: cl.Seq, TTL: a.cfg.LeaseTTL, Resources: x.Resources, GPUs: x.GPUs, Waited: x.Waited}, cl.number, c.Self())
+			ClaimSeq: cl.Seq, TTL: a.cfg.LeaseTTL, Resources: x.Resources, GPUs: x.GPUs, Waited: x.Waited, Grant: x.Grant}, cl.number, c.Self())
 	}
-	return len(chosen) > 0
 }
 
 func (a *Actor) onAnswer(c *es.Context, m *Answer) {

@@ -30,16 +30,16 @@ func (s *session) claims(ctx context.Context) {
 		if want+ahead == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) || !s.n.paceUnusable(ctx) {
 			return
 		}
-		asked := time.Now()
+		asked := boottime.Now()
 		reply, ok := s.claim(ctx, seq, min(want, entropy.MaxBatch), ahead)
 		if !ok {
 			return
 		}
 		s.n.counters.claimed.Add(int64(len(reply.Assignments)))
-		fresh, busy := s.n.slots.reserve(reply.Assignments)
+		fresh, busy := s.n.slots.reserve(s.takeGrants(reply.Assignments, seq, asked))
 		s.n.slots.stock(&reply, ahead, time.Now())
 		s.take(fresh)
-		if len(reply.Assignments) > 0 || time.Since(asked) < longPoll-time.Second { // two clocks may differ a little
+		if len(reply.Assignments) > 0 || boottime.Now()-asked < longPoll-time.Second { // two clocks may differ a little
 			s.polls.wake()
 		}
 		for _, a := range busy {
@@ -95,7 +95,7 @@ func (s *session) deliverFirst(ctx context.Context) {
 // claim makes one claim. If its answer is lost it is repeated as it was, so that
 // the set that was meant for it is not lost with it.
 func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entropy.ClaimReply, bool) {
-	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Ahead: ahead, Wait: entropy.Duration(longPoll)}
+	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Ahead: ahead, Grants: s.acceptsGrants(), Wait: entropy.Duration(longPoll)}
 	wait := newBackoff()
 	for ctx.Err() == nil {
 		cctx, cancel := context.WithTimeout(ctx, longPoll+pollSlack)
@@ -111,11 +111,13 @@ func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entro
 		s.failed(err)
 		s.n.trouble("claim failed", err)
 		wait.Wait(ctx)
-		if ahead > 0 && entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane has taken over
+		if (ahead > 0 || req.Grants) && entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane has taken over
 			s.end(errStale)
 			break
 		}
+		_ = s.sendReturns(ctx) // before these jobs are assigned again; reportGrants repeats it
 	}
+	s.unanswered = &req
 	return entropy.ClaimReply{}, false
 }
 
@@ -160,7 +162,7 @@ func (s *session) take(as []entropy.Assignment) {
 	}
 }
 
-// takeWhenFree takes an assignment once the attempts that still own its GPUs are
+// takeWhenFree takes an assignment once the attempts that still own its slot or GPUs are
 // gone. If they are not in good time before its ACK is due, it is given back.
 func (s *session) takeWhenFree(a entropy.Assignment) {
 	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
@@ -169,7 +171,7 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 		s.take([]entropy.Assignment{a})
 		return
 	}
-	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "a GPU assigned to it is still in use by an attempt that is stopping"), true)})
+	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "its slot or GPU is still in use by an attempt that is stopping"), true)})
 }
 
 // acceptBudget is how long an assignment may wait here before it is ACKed.
@@ -346,12 +348,7 @@ func (s *session) start(as []entropy.Assignment, h halt) {
 			if items == nil {
 				items, ids = make([]supervisor.StartItem, 0, len(as)-i), make([]entropy.AssignmentID, 0, len(as)-i)
 			}
-			items = append(items, supervisor.StartItem{Assignment: *a, Trust: s.n.slots.trust(a.AssignmentID),
-				MaxLog: s.n.conf.MaxLog, Note: strings.Trim(s.n.beginCheckpoints(a)+"; "+s.n.hiddenGPUs(a), "; "),
-				GPUs: s.n.grant(a), Limits: s.n.conf.Limits.of(a), Secrets: s.n.revealed(a.AssignmentID),
-				Key: s.n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0})
-			s.n.confine(&items[len(items)-1])
-			items[len(items)-1].As = s.n.accountOf(a)
+			items = append(items, s.n.startItem(a, h))
 			ids = append(ids, a.AssignmentID)
 			s.n.slots.setTerms(a.AssignmentID, supervisor.TermsOf(&a.Spec, boottime.Now())) // its run timeout counts from now
 			s.n.pacer.begin(a, boottime.Now())
@@ -360,6 +357,17 @@ func (s *session) start(as []entropy.Assignment, h halt) {
 			s.startOn(ctx, ex, items, ids)
 		}
 	}
+}
+
+// startItem returns what an executor needs to start an assignment.
+func (n *Node) startItem(a *entropy.Assignment, h halt) supervisor.StartItem {
+	item := supervisor.StartItem{Assignment: *a, Trust: n.slots.trust(a.AssignmentID),
+		MaxLog: n.conf.MaxLog, Note: strings.Trim(n.beginCheckpoints(a)+"; "+n.hiddenGPUs(a), "; "),
+		GPUs: n.grant(a), Limits: n.conf.Limits.of(a), Secrets: n.revealed(a.AssignmentID),
+		Key: n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0}
+	n.confine(&item)
+	item.As = n.accountOf(a)
+	return item
 }
 
 // confine has a job begin as the node's owner allows it: by the file and in the directory

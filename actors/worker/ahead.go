@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// A worker that runs short jobs claims ahead; see [entropy.ClaimReply]. When a job ends, the next
+// A worker that runs short jobs without grants claims ahead; see [entropy.ClaimReply]. When a job ends, the next
 // takes its slot with one ACK, and the result follows later, together with others.
 
 const (

@@ -214,6 +214,7 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 			ids[i] = exits[i].ID()
 		}
 		n.blameGPUs(ctx, exits)
+		n.slots.endGrants(exits)
 		n.slots.vacate(ids, time.Now())
 		n.slots.release(ids...)
 		for i := range exits {

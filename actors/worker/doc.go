@@ -14,7 +14,8 @@
 //     it; the jobs go on, and the node registers again.
 //   - acceptance (accept.go) takes assignments from claim to start: preflight,
 //     inputs, ACK, and only then the executor.
-//   - claiming ahead (ahead.go) keeps the slots busy when jobs are short.
+//   - grants (grants.go) keep the slots busy when jobs are short. Short jobs that need an ACK
+//     are claimed ahead instead (ahead.go).
 //   - delivery (deliver.go, attach.go, upload.go) takes results from the spool to a
 //     decision: artifacts, logs, completion.
 //   - an executor (executor.go) holds the runs: remote.go speaks to the
@@ -22,7 +23,7 @@
 //
 // # Guarantees
 //
-//   - Nothing starts before its ACK was answered.
+//   - Only a granted job starts before its ACK was answered, and only within its AckTimeout.
 //   - A lease is trusted until the send time of the ACK or heartbeat + TTL −
 //     margin, on the boot clock, and the executor enforces it.
 //   - A heartbeat names what the executor says it holds; if it does not answer,

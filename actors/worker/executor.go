@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 )
@@ -19,6 +20,8 @@ type executor interface {
 	check(*entropy.Assignment) error
 	// start begins assignments whose ACK was answered; each at most once.
 	start(context.Context, []supervisor.StartItem) ([]*entropy.Error, error)
+	// updateGrants passes an order to its queue of grants.
+	updateGrants(context.Context, grantOrder) (grantqueue.Report, error)
 	// stop asks assignments to end: TERM, grace, KILL. Unknown ones are ignored.
 	stop(context.Context, []entropy.StopDirective) error
 	// renew moves the end of trust of assignments.

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
@@ -30,6 +31,8 @@ type handlers struct {
 	watch *deadline.Watch
 	root  *workspace.Root
 	pacer *pacer
+
+	grants *grantqueue.Queue[supervisor.StartItem]
 
 	mu      sync.Mutex
 	runs    map[entropy.AssignmentID]*handlerRun
@@ -67,6 +70,7 @@ func openHandlers(conf Config) (*handlers, error) {
 	h := &handlers{conf: conf, runs: map[entropy.AssignmentID]*handlerRun{}, made: map[entropy.AssignmentID]bool{},
 		idle: make(chan struct{}), ended: newQueue[spool.Exit]()}
 	h.life, h.end = context.WithCancel(context.Background())
+	h.grants = grantqueue.New(boottime.Now, func(items []supervisor.StartItem) error { _, err := h.start(h.life, items); return err })
 	var err error
 	if h.root, err = workspace.OpenRoot(state); err != nil {
 		return nil, err
@@ -247,6 +251,7 @@ func (h *handlers) collect() {
 			return
 		}
 		h.spoolExits(xs)
+		h.grants.Done(xs...)
 		for i := range xs {
 			h.watch.Remove(xs[i].ID())
 		}
@@ -281,6 +286,10 @@ func (h *handlers) spoolExits(xs []spool.Exit) {
 	}
 }
 
+func (h *handlers) updateGrants(_ context.Context, o grantOrder) (grantqueue.Report, error) {
+	return h.grants.Update(o), nil
+}
+
 func (h *handlers) stop(_ context.Context, stops []entropy.StopDirective) error {
 	for _, s := range stops {
 		h.watch.Obey(s)
@@ -299,6 +308,7 @@ func (h *handlers) held(ctx context.Context) ([]entropy.Held, error) {
 	if err := h.watch.Check(ctx); err != nil {
 		return nil, err
 	}
+	h.grants.Sync()
 	held, err := h.spool.Held(ctx)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -311,6 +321,7 @@ func (h *handlers) held(ctx context.Context) ([]entropy.Held, error) {
 }
 
 func (h *handlers) gatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
+	h.grants.Gather(ctx)
 	h.spool.Gather(ctx, after, limit, delay)
 	return h.exits(ctx, after, limit)
 }

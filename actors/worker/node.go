@@ -151,6 +151,7 @@ func (n *Node) Run(ctx context.Context) error {
 		wg.Go(func() { n.pump(life, ex) })
 		wg.Go(func() { n.watchEnds(life, ex) })
 	}
+	wg.Go(func() { n.watchGrants(life) })
 	wg.Go(func() { n.paceSaves(life) })
 	wg.Go(func() { n.evacuate(life) })
 	wg.Go(func() { n.tendCache(life) })
@@ -227,6 +228,7 @@ func (n *Node) windDown(life context.Context) {
 	ctx, cancel := context.WithTimeout(life, n.conf.Grace)
 	defer cancel()
 	n.Drain()
+	n.finishGrants(ctx)
 	if n.hands != nil {
 		n.hands.shut(ctx)
 	}

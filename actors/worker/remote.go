@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
@@ -189,25 +190,46 @@ func (r *remote) runtime() *container.Runtime {
 }
 
 func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*entropy.Error, error) {
-	for i := range items {
-		if items[i].Assignment.Spec.Image != "" {
-			items[i].Runtime = r.runtime()
-		}
-	}
 	c, err := r.connected(ctx)
+	for i := 0; i < len(items) && err == nil; i++ {
+		err = r.adapt(c, &items[i])
+	}
 	if err != nil {
 		return nil, err
 	}
-	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // it would run them by the worker's account
-		return nil, errors.New("the supervisor runs an older release that does not support job accounts")
+	return c.Start(ctx, items)
+}
+
+// adapt completes an item for the supervisor that will start it.
+func (r *remote) adapt(c *supervisor.Client, item *supervisor.StartItem) error {
+	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // it would run it by the worker's account
+		return errors.New("the supervisor runs an older release that does not support job accounts")
+	}
+	if item.Assignment.Spec.Image != "" {
+		item.Runtime = r.runtime()
 	}
 	r.mu.Lock()
-	takeover := r.takeover
-	r.mu.Unlock()
-	for i := range items {
-		takeover.Apply(&items[i])
+	defer r.mu.Unlock()
+	r.takeover.Apply(item)
+	return nil
+}
+
+// queuesGrants reports whether the supervisor has a queue for grants.
+func (r *remote) queuesGrants() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.client != nil && r.client.Hello().Grants
+}
+
+func (r *remote) updateGrants(ctx context.Context, o grantOrder) (grantqueue.Report, error) {
+	c, err := r.connected(ctx)
+	for i := 0; i < len(o.Items) && err == nil; i++ {
+		err = r.adapt(c, &o.Items[i].Job)
 	}
-	return c.Start(ctx, items)
+	if err != nil || !c.Hello().Grants && len(o.Items) == 0 {
+		return grantqueue.Report{}, err
+	}
+	return c.UpdateGrants(ctx, o)
 }
 
 func (r *remote) stop(ctx context.Context, stops []entropy.StopDirective) error {

@@ -118,6 +118,9 @@ type session struct {
 	work  sync.WaitGroup // assignments on their way to their start
 	load  atomic.Pointer[entropy.Load]
 	polls polls
+
+	recalls    recalls
+	unanswered *entropy.ClaimRequest // the claim that was given up, if any
 }
 
 // sessions registers again and again until life ends, or the fabric refuses the
@@ -144,8 +147,9 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 	var r *entropy.Registration
 	for life.Err() == nil {
 		if r == nil {
+			recallErr := n.pollGrants(life, true) // a grant that the inventory lacks counts as returned
 			held, err := n.inventory(life)
-			if err != nil {
+			if err = cmp.Or(err, recallErr); err != nil {
 				n.log.Error("the executor is not responding; the worker cannot register", slog.Any("error", err))
 				wait.Wait(life)
 				continue
@@ -228,13 +232,14 @@ func (n *Node) registered(reg entropy.Registered) {
 func (n *Node) inventory(ctx context.Context) ([]entropy.Held, error) {
 	all := n.slots.waiting()
 	for _, ex := range n.executors() {
-		expected := n.slots.runningOn(ex)
+		expected, asked := n.slots.runningOn(ex), boottime.Now()
 		held, err := ex.held(ctx)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, held...)
 		n.reconcile(expected, held)
+		n.slots.reconcileGrants(ex, held, asked)
 	}
 	return all, nil
 }
@@ -258,6 +263,7 @@ func (s *session) run(claiming context.Context) {
 	wg.Go(s.heartbeats)
 	wg.Go(s.directives)
 	wg.Go(func() { s.claims(claiming) })
+	wg.Go(s.reportGrants)
 	wg.Go(s.shipLogs)
 	wg.Go(s.saveCheckpoints)
 	wg.Go(s.watchRuntime)
@@ -295,7 +301,11 @@ func (s *session) leave(life context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(life), 3*time.Second)
 	defer cancel()
 	held := s.n.Stats()
-	if err := s.n.conf.Service.Leave(ctx, entropy.LeaveRequest{Incarnation: s.reg.Incarnation, Final: held.Running == 0 && held.Spooled == 0}); err != nil {
+	err := s.n.conf.Service.Leave(ctx, entropy.LeaveRequest{Incarnation: s.reg.Incarnation, Final: held.Running == 0 && held.Spooled == 0})
+	if err == nil {
+		err = s.returnLastGrants(ctx)
+	}
+	if err != nil {
 		s.n.log.Warn("cannot notify the control plane of the shutdown; the leases will expire", slog.Any("error", err))
 	}
 }
@@ -439,6 +449,7 @@ func (s *session) obey(d entropy.Directives) {
 	if s.n.wanted.set(d) {
 		s.n.slots.signal()
 	}
+	s.recall(d.Recall)
 	s.n.stop(d.Stop)
 	s.saveForOthers(d.Save)
 }

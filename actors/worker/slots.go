@@ -24,7 +24,8 @@ type slots struct {
 	had     map[entropy.AssignmentID][]entropy.GPUShare // of those that have ended lately
 	gone    chan struct{}                               // closed and made anew at each release, while somebody waits for GPUs
 
-	ahead ahead
+	ahead  ahead
+	grants grants
 }
 
 // holding is one assignment in a slot.
@@ -38,6 +39,7 @@ type holding struct {
 	simple  bool             // see the function
 	settled bool             // its executor has it
 	trust   time.Duration    // of its lease, by the newest renewal
+	startBy time.Duration    // of a grant, on the boot clock; else 0
 	terms   supervisor.Terms // zero: unknown
 
 	ttl     time.Duration // of its lease; 0: unknown
@@ -57,7 +59,7 @@ const maxHad = 1000
 
 func newSlots(total int) *slots {
 	return &slots{total: total, held: map[entropy.AssignmentID]*holding{}, had: map[entropy.AssignmentID][]entropy.GPUShare{}, freed: make(chan struct{}, 1),
-		ahead: ahead{due: make(chan struct{}, 1), stocked: make(chan struct{})}}
+		grants: newGrants(), ahead: ahead{due: make(chan struct{}, 1), stocked: make(chan struct{})}}
 }
 
 func (s *slots) signal() { retry.Wake(s.freed) }
@@ -87,7 +89,7 @@ func (s *slots) describe(verdicts []entropy.HeldVerdict) {
 }
 
 // reserve takes slots for claimed assignments and returns those that had none
-// yet. Busy are those among them some of whose GPUs another assignment here still
+// yet. Busy are those among them whose slot or GPUs another assignment here still
 // owns: the fabric gave it up, and its processes are not gone yet.
 func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignment) {
 	s.mu.Lock()
@@ -98,7 +100,7 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 			continue
 		}
 		h := newHolding(&a)
-		if s.gpusFree(a.GPUs) {
+		if s.gpusFree(a.GPUs) && !s.crowded(&a, 1) {
 			fresh, h.gpus = append(fresh, a), a.GPUs
 		} else {
 			busy = append(busy, a) // it has the slot until it is given back
@@ -116,7 +118,7 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 func (s *slots) awaitGPUs(ctx context.Context, a *entropy.Assignment) bool {
 	for {
 		s.mu.Lock()
-		if h := s.held[a.AssignmentID]; h == nil || s.gpusFree(a.GPUs) {
+		if h := s.held[a.AssignmentID]; h == nil || s.gpusFree(a.GPUs) && !s.crowded(a, 0) {
 			if h != nil {
 				h.gpus = a.GPUs
 			}
@@ -321,10 +323,11 @@ func (s *slots) has(id entropy.AssignmentID) bool {
 	return s.held[id] != nil
 }
 
+// used returns how many assignments have a slot. Open grants count for the free ones.
 func (s *slots) used() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.held)
+	return len(s.held) + min(len(s.grants.open), s.unheld())
 }
 
 // free returns how many assignments the worker should ask for. Actors and their descendants do

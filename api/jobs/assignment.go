@@ -38,6 +38,7 @@ type Held struct {
 	Place        *MemberPlace      `json:"place,omitempty"`    // where the others reach it; only in the ACK of a member of a job on several hosts
 
 	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // only in heartbeats, if Registered.SaveSchedules
+	Ran          core.Duration `json:"ran,omitzero"`            // since its start; only in the ACK of a [Grant]
 }
 
 // Phase says what a worker does for an assignment before and after its program runs.
@@ -86,6 +87,8 @@ type Registered struct {
 	Ahead bool `json:"ahead,omitempty"`
 	// Attachments says that completions may carry an [Attachment].
 	Attachments bool `json:"attachments,omitempty"`
+	// Grants says that claims may set Grants.
+	Grants bool `json:"grants,omitempty"`
 }
 
 // HeldVerdict says what to do with an assignment that the worker still holds.
@@ -105,6 +108,9 @@ type ClaimRequest struct {
 	// Ahead is how many jobs the worker asks for beyond its free slots, if Registered.Ahead. It is
 	// at most MaxBatch. Want may then be 0, and such a claim does not wait.
 	Ahead int `json:"ahead,omitempty"`
+	// Grants says that the worker accepts assignments with a [Grant], also more than Want. Jobs that
+	// could be granted are then not claimed ahead.
+	Grants bool `json:"grants,omitempty"`
 }
 
 // ClaimReply is a set of assignments.
@@ -126,6 +132,7 @@ type Assignment struct {
 	Restarts     int               `json:"restarts,omitempty"` // earlier attempts that started; likewise
 	TTL          core.Duration     `json:"ttl"`                // of the lease
 	AckTimeout   core.Duration     `json:"ack_timeout"`        // ACK within this, or it is released
+	Grant        Grant             `json:"grant,omitzero"`     // zero: it starts after its ACK
 	Revoked      bool              `json:"revoked,omitempty"`
 	Resources    Resources         `json:"resources,omitempty"`   // held by the attempt beside one slot
 	GPUs         []GPUShare        `json:"gpus,omitempty"`        // the GPUs it owns: CUDA_VISIBLE_DEVICES
@@ -144,7 +151,11 @@ type Assignment struct {
 // NeedsFetch reports whether a worker has to get anything from the control plane before it can
 // start the assignment.
 func (a *Assignment) NeedsFetch() bool {
-	return len(a.Spec.Inputs) > 0 || a.Spec.NeedsTrees() || len(a.Checkpoints) > 0 || len(a.Spec.Secrets) > 0 || a.Spec.Actor
+	return len(a.Checkpoints) > 0 || a.Spec.needsFetch()
+}
+
+func (s *JobSpec) needsFetch() bool {
+	return len(s.Inputs) > 0 || s.NeedsTrees() || len(s.Secrets) > 0 || s.Actor
 }
 
 // AckRequest accepts assignments.
@@ -342,6 +353,10 @@ type Directives struct {
 
 	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // Drain is set too
 	Save     []SaveDirective  `json:"save,omitempty"`
+
+	// Recall is the number of a claim. The worker returns the grants of this claim and of earlier
+	// ones that it has not started.
+	Recall uint64 `json:"recall,omitempty"`
 }
 
 // SaveDirective asks that member 0 of a multi-node job be sent its checkpoint signal, once,

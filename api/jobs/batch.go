@@ -107,11 +107,11 @@ func (s *JobSpec) validateBatch(bad plain.Report) {
 	}
 }
 
-// restarts returns how many attempts started and have ended. Attempts that are no longer on record count.
+// restarts returns how many attempts may have started and have ended. Attempts that are no longer on record count.
 func (j *Job) restarts() int {
 	n := j.Attempt - len(j.Attempts)
 	for i := range j.Attempts {
-		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" {
+		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" || t.lostGrant() {
 			n++
 		}
 	}

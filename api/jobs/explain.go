@@ -62,6 +62,11 @@ func (j *Job) Explain(now time.Time) Explanation {
 	case Scheduled:
 		j.explainScheduled(add, now)
 	case Assigned:
+		if j.Granted() {
+			add(HurdleNotAcked, "", "it was granted to worker %s %s ago, which starts it when a slot is free; %s",
+				j.Lease.WorkerID, plain.Ago(j.Lease.GrantedAt, now), mayHaveStarted)
+			break
+		}
 		if n := len(j.Members()); n > 0 {
 			add(HurdleNotAcked, "", "its %d members were assigned %s ago and start when all have their inputs; it is reassigned after %s",
 				n, plain.Ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())

@@ -173,14 +173,14 @@ type Job struct {
 	CancelRequested  bool `json:"cancel_requested,omitempty"`
 	PreemptRequested bool `json:"preempt_requested,omitempty"`
 
-	Attempt  int             `json:"attempt,omitempty"`  // ordinal of the last assignment; only rises
+	Attempt  int             `json:"attempt,omitempty"`  // ordinal of the last assignment; a returned grant does not count
 	Failures int             `json:"failures,omitempty"` // spent of Retry.MaxAttempts
 	Losses   int             `json:"losses,omitempty"`   // spent of Retry.MaxLosses
 	LossOn   []core.WorkerID `json:"loss_on,omitempty"`  // distinct workers of the counted losses
 	Excluded []core.WorkerID `json:"excluded,omitempty"` // workers that refused the job or broke under it
 
 	Lease     *Lease            `json:"lease,omitempty"`      // the live assignment, if any
-	LastAcked core.AssignmentID `json:"last_acked,omitempty"` // the newest assignment that was ACKed
+	LastAcked core.AssignmentID `json:"last_acked,omitempty"` // the newest assignment that was ACKed, or was lost as a grant
 	Attempts  []Attempt         `json:"attempts,omitempty"`   // the newest MaxAttemptsKept, oldest first
 
 	ExitCode  *int            `json:"exit_code,omitempty"`
@@ -210,6 +210,7 @@ type Lease struct {
 	ClaimSeq     uint64            `json:"claim_seq"`
 	TTL          core.Duration     `json:"ttl"`
 	Acked        bool              `json:"acked,omitempty"`
+	Grant        Grant             `json:"grant,omitzero"`
 	GrantedAt    time.Time         `json:"granted_at"`
 	Resources    Resources         `json:"resources,omitempty"` // held beside one slot: of the alternative that was chosen
 	GPUs         []GPUShare        `json:"gpus,omitempty"`      // the GPUs the attempt owns, by index

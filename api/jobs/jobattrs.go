@@ -22,6 +22,7 @@ type JobAttrs struct {
 	Incarnation  uint64            `json:"incarnation,omitempty"`
 	ClaimSeq     uint64            `json:"claim_seq,omitempty"`
 	TTL          core.Duration     `json:"ttl,omitzero"`
+	Grant        Grant             `json:"grant,omitzero"`      // assigned
 	Resources    Resources         `json:"resources,omitempty"` // assigned: held by the attempt
 	GPUs         []GPUShare        `json:"gpus,omitempty"`
 	Members      []JobMember       `json:"members,omitempty"`  // assigned: of a job on several hosts, by rank
@@ -66,6 +67,7 @@ const (
 	CauseNoAck        Cause = "no_ack"       // not ACKed in time
 	CauseRefused      Cause = "refused"      // the worker would not run it
 	CauseTransient    Cause = "transient"    // the worker could not take it just now
+	CauseReturned     Cause = "returned"     // the worker gave back a grant that it had not started
 	CauseContract     Cause = "contract"     // stopped by its worker before the lease could end
 	CauseOutage       Cause = "outage"       // the control plane or half the fleet was down
 	CauseProgress     Cause = "progress"     // of a refund: the job has saved a new checkpoint

@@ -9,7 +9,7 @@ type State string
 const (
 	Scheduled State = "scheduled" // waits for its time or for another job
 	Pending   State = "pending"   // ready, waits for a worker
-	Assigned  State = "assigned"  // a worker holds a lease and has not yet ACKed
+	Assigned  State = "assigned"  // a worker holds a lease and has not yet ACKed; see Job.Granted
 	Running   State = "running"   // the worker ACKed
 	Lost      State = "lost"      // the lease ended without a word
 	Retrying  State = "retrying"  // waits for its backoff

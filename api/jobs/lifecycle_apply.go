@@ -47,7 +47,14 @@ func (j *Job) Apply(e JobEvent) error {
 	if err := j.admits(&e); err != nil {
 		return err
 	}
-	j.apply(&e)
+	if e.Attrs.Outcome != "" || e.Type == JobReattached {
+		j.applyLateStart(e.Attrs.AssignmentID)
+	}
+	if e.Attrs.Cause == CauseReturned {
+		j.applyReturned()
+	} else {
+		j.apply(&e)
+	}
 	j.State = next
 	j.Version++
 	return nil
@@ -196,7 +203,7 @@ func (j *Job) applyAssigned(e *JobEvent) {
 	a := &e.Attrs
 	j.Attempt = a.Attempt
 	j.Lease = &Lease{AssignmentID: a.AssignmentID, WorkerID: a.WorkerID, Incarnation: a.Incarnation,
-		ClaimSeq: a.ClaimSeq, TTL: a.TTL, GrantedAt: e.TS, Resources: a.Resources, GPUs: a.GPUs}
+		ClaimSeq: a.ClaimSeq, TTL: a.TTL, Grant: a.Grant, GrantedAt: e.TS, Resources: a.Resources, GPUs: a.GPUs}
 	j.Attempts = append(j.Attempts, Attempt{Number: a.Attempt, AssignmentID: a.AssignmentID, WorkerID: a.WorkerID, AssignedAt: e.TS,
 		Resources: a.Resources, GPUs: a.GPUs, Members: a.Members, Waited: a.Waited})
 	if len(j.Attempts) > MaxAttemptsKept {
@@ -212,6 +219,9 @@ func (j *Job) applyLost(e *JobEvent) {
 	a := &e.Attrs
 	t := j.attempt(a.AssignmentID)
 	t.Incarnation, t.SilentSince = a.Incarnation, a.SilentSince
+	if j.Granted() { // its late result counts
+		j.LastAcked = a.AssignmentID
+	}
 	j.endAttempt(e, EndLost)
 	j.count(a)
 	j.exclude(a)

@@ -50,9 +50,9 @@ func (c Complete) decide(j *Job, now time.Time) (Decision, error) {
 	case c.Unpublished && j.MayAccept(c.AssignmentID, c.WorkerID) == nil:
 		return Decision{Verdict: VerdictRetry, Message: "its artifacts are not published yet"}, nil
 	case current && !j.Lease.Acked:
-		return c.implied(j, now)
+		return c.implied(j, c.endedAt(j, now))
 	case current:
-		return c.accept(j, now), nil
+		return c.accept(j, c.endedAt(j, now)), nil
 	case j.canReturn(t) && j.Spec.Disconnect.LateResult != LateDiscard:
 		return c.acceptLate(j, now), nil
 	}
@@ -81,10 +81,10 @@ func (c *Complete) normalize() error {
 }
 
 // implied handles a completion of the live assignment whose ACK is not on
-// record, as after a restore: nobody else can have started the job, so the
+// record, as of a grant or after a restore: nobody else can have started the job, so the
 // completion implies the start.
 func (c Complete) implied(j *Job, now time.Time) (Decision, error) {
-	start := JobEvent{JobStarted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID}}
+	start := j.started(c.FinishedAt.Truncate(time.Millisecond).Sub(c.StartedAt.Truncate(time.Millisecond)), now)
 	n, err := j.Next([]JobEvent{start})
 	if err != nil {
 		return Decision{}, err

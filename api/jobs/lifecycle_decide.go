@@ -92,6 +92,7 @@ type Assign struct {
 	GPUs         []GPUShare // the GPUs among them
 	Waited       string     // what kept it waiting until now, in words; "": nothing for long
 	Acked        bool       // the worker claimed the job ahead and has accepted it: it starts at once
+	Grant        Grant      // zero: the job starts after its ACK
 
 	// Members, of a job on several hosts, are all places by rank. The first repeats what
 	// is said above.
@@ -106,13 +107,15 @@ func (c Assign) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is held", j.ID)
 	case j.Excludes(c.WorkerID) || slices.ContainsFunc(c.Members, func(m JobMember) bool { return j.Excludes(m.WorkerID) }):
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s cannot run on %s", j.ID, c.WorkerID)
+	case c.Grant.Slots > 0 && !j.Grantable():
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s cannot start without an ACK", j.ID)
 	case (j.Spec.Nodes != nil) != (len(c.Members) > 0):
 		return Decision{}, core.Errorf(core.CodeInternal, "job %s was assigned with %d members", j.ID, len(c.Members))
 	case c.AssignmentID == "" || j.attempt(c.AssignmentID) != nil:
 		return Decision{}, core.Errorf(core.CodeInternal, "assignment %q of job %s is not new", c.AssignmentID, j.ID)
 	}
 	d := one(JobAssigned, now, JobAttrs{Attempt: j.Attempt + 1, AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
-		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL),
+		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL), Grant: c.Grant,
 		Resources: c.Resources, GPUs: c.GPUs, Members: c.Members, Waited: plain.Cut(c.Waited)})
 	if c.Acked && len(c.Members) == 0 {
 		d.Events = append(d.Events, JobEvent{JobStarted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID}})
@@ -139,7 +142,7 @@ func (j *Job) Preview(c Assign, now time.Time) (Assignment, bool) {
 func (j *Job) Excludes(w core.WorkerID) bool { return slices.Contains(j.Excluded, w) }
 
 // Ack is the worker's word that it will start an assignment. Only after its
-// events are durable may the worker do so.
+// events are durable may the worker do so, unless it has a [Grant].
 type Ack struct {
 	AssignmentID core.AssignmentID
 	WorkerID     core.WorkerID
@@ -147,6 +150,7 @@ type Ack struct {
 	// by rank. Until that is known the answer is CodeUnavailable; see [Gathering].
 	Place  MemberPlace
 	Places []MemberPlace
+	Ran    time.Duration // since the start of a granted job
 }
 
 func (c Ack) decide(j *Job, now time.Time) (Decision, error) {
@@ -160,6 +164,8 @@ func (c Ack) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeSuperseded, "member %s of job %s has ended", c.AssignmentID, j.ID)
 	case j.Lease.Acked:
 		return Decision{Repeat: true}, nil
+	case j.Granted():
+		return Decision{Events: []JobEvent{j.started(c.Ran, now)}, Stop: j.wantsStop(now)}, nil
 	case len(c.Places) != len(t.Members):
 		return Decision{}, core.Errorf(core.CodeUnavailable, "other members of job %s have not accepted yet", j.ID).WithHint("try again")
 	}
@@ -194,7 +200,10 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, err
 	}
 	if j.Lease == nil || j.Lease.AssignmentID != t.AssignmentID {
-		return Decision{Repeat: true}, nil
+		return j.returnLate(t, now), nil
+	}
+	if j.Granted() {
+		return j.returnGrant(now), nil
 	}
 	if j.Lease.Acked {
 		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s was already acknowledged and cannot be refused", c.AssignmentID, j.ID)
@@ -214,7 +223,7 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 // Deprecated: use GiveBack. To end a hold, call Service.Release.
 type Release = GiveBack
 
-// Cancel asks that a job end. A running job ends later, when its worker confirms
+// Cancel asks that a job end. A running or granted job ends later, when its worker confirms
 // or its lease ends.
 type Cancel struct {
 	Message   string
@@ -231,6 +240,10 @@ func (c Cancel) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil
 	case j.State.Terminal():
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already %s", j.ID, j.State)
+	case j.Granted() && j.CancelRequested:
+		return Decision{Repeat: true}, nil
+	case j.Granted(): // the scheduler recalls it, and the report of a start is answered with a stop
+		return one(JobCancelRequested, now, a), nil
 	case j.State == Running && j.CancelRequested:
 		return Decision{Repeat: true, Stop: ReasonCancel}, nil
 	case j.State == Running:

@@ -62,6 +62,9 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 	if j.Lease == nil || j.Lease.AssignmentID != c.AssignmentID || c.Before != 0 && j.Lease.Incarnation >= c.Before {
 		return Decision{Repeat: true}, nil
 	}
+	if j.Granted() {
+		return c.endGrant(j, now), nil
+	}
 	if !j.Lease.Acked {
 		return one(JobReleased, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Cause: c.Cause, Message: plain.Cut(c.Message)}), nil
 	}
@@ -78,12 +81,17 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID,
 			Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease expired after the preemption request"}), nil
 	}
+	return c.lose(j, now), nil
+}
+
+// lose ends the live attempt as lost.
+func (c EndLease) lose(j *Job, now time.Time) Decision {
 	a := JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonLost, Cause: c.Cause, Message: plain.Cut(c.Message)}
 	if c.Silence > 0 && !final(c.Cause) {
 		since := now.Add(-c.Silence).Truncate(time.Millisecond)
 		a.SilentSince, a.RetryAt = &since, c.giveAway(j, now)
 	}
-	return j.lose(a, !c.Uncounted, fleetView{c.Eligible, c.NobodyLeft, nil}, now), nil
+	return j.lose(a, !c.Uncounted, fleetView{c.Eligible, c.NobodyLeft, nil}, now)
 }
 
 // giveAway returns until when the job waits for its silent worker, the backoff included, or
@@ -206,6 +214,8 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case err != nil:
 		return Decision{Verdict: VerdictStop}, nil
+	case j.Holds(c.AssignmentID) && j.Granted(): // a worker names only the grants that it has started
+		return Decision{Events: []JobEvent{j.started(0, now)}, Verdict: VerdictKeep, Stop: j.wantsStop(now)}, nil
 	case j.Holds(c.AssignmentID): // ACKed, or its ACK is on its way
 		return Decision{Verdict: VerdictKeep, Stop: j.wantsStop(now)}, nil
 	case !j.canReturn(t), j.Spec.Disconnect.Worker == DisconnectStop:

@@ -206,5 +206,5 @@ func (j *Job) NeedsRetrySlot() bool {
 }
 
 func (j *Job) hasFailed() bool {
-	return slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.End == EndFailed || a.End == EndLost })
+	return slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.End == EndFailed || a.End == EndLost && !a.lostGrant() })
 }

@@ -356,7 +356,7 @@ func (j *Job) AssignmentsOf(w core.WorkerID, claim uint64) (list []Assignment) {
 // AssignmentOf returns what the worker of an assignment is told, which the job holds; see
 // [Job.Holds].
 func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
-	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.Spec.AckTimeoutOrDefault()),
+	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.AckTimeout()), Grant: j.Lease.Grant,
 		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
 	if j.Spec.Batch != nil {
 		a.Number, a.Restarts = j.Number, j.restarts()

@@ -17,6 +17,6 @@
 // A job at the head of the order that waits too long for room reserves a worker;
 // then only jobs that do not delay it pass it there (backfill; reserve.go). Urgent
 // jobs may ask preemptible ones to make room (preempt.go). Actors lend their slots
-// to deeper jobs (loans.go). A worker may learn its next jobs before it has room for them
-// (earmark.go).
+// to deeper jobs (loans.go). Short jobs are granted to a worker before it has room for them
+// (grant.go); those that need an ACK are earmarked instead (earmark.go).
 package planner

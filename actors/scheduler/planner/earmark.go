@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A worker that runs short jobs claims ahead: it learns which jobs are next before it has room for
-// them. Those jobs are earmarked for it. They stay queued and hold nothing, so an earmark can be
+// A worker that runs short jobs which cannot be granted claims ahead: it learns which jobs are next before
+// it has room for them. Those jobs are earmarked for it. They stay queued and hold nothing, so an earmark can be
 // dropped at no cost. Whether a job may start is decided when the worker has room; see
 // [Planner.Confirm].
 //
@@ -65,7 +65,12 @@ func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.As
 	}
 	for len(marks) < count {
 		e := p.firstUnmarked(n)
-		if !e.exists() || !e.mayBeEarmarked() || p.nearLimit(e.group) || p.outranked(n, e) {
+		if !e.exists() || !e.mayBeEarmarked() || e.grantable && n.acceptsGrants || p.outranked(n, e) {
+			break
+		}
+		// Ended jobs count until their results arrive, and a worker holds back as many results as it
+		// has jobs waiting. At a limit, slots would idle meanwhile.
+		if p.nearLimit(e.group, 2*(len(p.earmarks.of)+1)) {
 			break
 		}
 		m := &earmark{job: e.id(), assignment: newID(), node: n, until: p.now + EarmarkTTL.Seconds()}
@@ -87,11 +92,8 @@ func (e entry) mayBeEarmarked() bool {
 	return e.lane == nil && g.nodes == nil && g.gpus == 0 && len(g.needs) == 1 && len(g.failedOn) == 0 && g.name.level == level{}
 }
 
-// nearLimit reports whether another earmark could bring a group to a limit on running jobs. Ended
-// jobs count until their results arrive, and a worker holds back as many results as it has jobs
-// waiting. At the limit, slots would idle meanwhile.
-func (p *Planner) nearLimit(g *group) bool {
-	more := 2 * (len(p.earmarks.of) + 1)
+// nearLimit reports whether so many more running jobs would take a group past a limit.
+func (p *Planner) nearLimit(g *group, more int) bool {
 	near := func(used, limit int) bool { return limit > 0 && used+more > limit }
 	t := g.tenant
 	return near(g.queue.running, g.queue.policy.MaxRunning) || near(t.running, t.policy.MaxRunning) || near(t.slots, t.policy.MaxSlots) ||
@@ -153,7 +155,7 @@ func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
 	for _, h := range ended {
 		l := p.leases[h.JobID]
 		if l != nil && l.assignment == h.AssignmentID && l.assignment != "" &&
-			l.node.worker.ID == w && l.node.takesEarmarks() && len(l.others) == 0 && l.gpuAmount == 0 {
+			l.node.worker.ID == w && l.node.takesEarmarks() && len(l.others) == 0 && l.gpuAmount == 0 && l.pool == nil {
 			p.leaveWorker(l)
 		}
 	}

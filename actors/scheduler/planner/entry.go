@@ -16,7 +16,8 @@ type record struct {
 	key        int64
 	at         int64 // since when it waits, Unix nanoseconds
 	runTimeout time.Duration
-	level      int32  // its priority now
+	level      int16 // its priority now
+	grantable  bool
 	pos        int32  // in the heap of its group, or in its lane's
 	number     uint32 // in the index
 	groupIndex int32

@@ -114,6 +114,9 @@ func (p *Planner) bookGates(l *lease, sign int) {
 func (p *Planner) recountGates() {
 	p.below, p.gateLoans = make([]int, len(p.policy.Gates)), make([]*loans, len(p.policy.Gates))
 	for _, own := range p.leases {
+		if own.waits {
+			continue
+		}
 		for _, l := range append([]*lease{own}, own.others...) {
 			p.gate(l.priority, 1)
 			p.bookGates(l, 1)
@@ -199,7 +202,7 @@ func (p *Planner) Blockers(id entropy.JobID, hurdle string) (ids []entropy.JobID
 		return slices.Sorted(maps.Keys(e.lane.key.holders))
 	}
 	for _, l := range p.leases {
-		if p.blocks(l, e.group, hurdle) {
+		if !l.waits && p.blocks(l, e.group, hurdle) {
 			if ids = append(ids, l.job); len(ids) > maxBlockers {
 				return nil
 			}

@@ -58,6 +58,10 @@ type Planner struct {
 	withholding bool // a worker was denied a job since the last Reserve; see avoid.go
 
 	earmarks earmarks
+
+	stocked       []*pool            // in which grants may wait that were not recalled
+	recalled      []entropy.WorkerID // since the last Recalls
+	waitingGrants int
 }
 
 // Worthwhile reports whether something has changed since [Planner.Settled] that
@@ -136,6 +140,9 @@ func (p *Planner) SetPolicy(policy *entropy.Policy, now time.Time) {
 		t.reweigh(policy.Weight(t.name), p.now)
 	}
 	p.recountGates()
+	for _, n := range p.nodes {
+		p.recall(n)
+	}
 	if step := policy.AgingStepOrDefault(); step != aging {
 		p.rekey(step)
 	}
@@ -172,7 +179,10 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 		}
 		if other := j.Lease == nil || j.Lease.AssignmentID != l.assignment && l.assignment != "" || j.Lease.WorkerID != l.node.worker.ID; other {
 			l.noteOutcome(j)
+			p.learn(l, j)
 			p.end(l, l.assignment != "")
+		} else if j.Granted() && (j.Held || j.CancelRequested || l.assignment != "" && j.Version > l.version) {
+			p.recall(l.node)
 		}
 	}
 	p.noteData(j)
@@ -192,8 +202,8 @@ func (p *Planner) push(j *entropy.Job) {
 	p.remove(j.ID)
 	g := p.group(j)
 	e := p.queued.add(j.ID, g)
-	e.at, e.level, e.runTimeout = j.EligibleAt.UnixNano(), int32(j.Priority()), j.Spec.RunTimeout.D()
-	e.key = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault())
+	e.at, e.level, e.runTimeout = j.EligibleAt.UnixNano(), int16(j.Priority()), j.Spec.RunTimeout.D()
+	e.key, e.grantable = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault()), j.Grantable()
 	if g.waiting++; g.waiting == 1 {
 		p.idle--
 	}
@@ -294,6 +304,10 @@ func (p *Planner) leased(j *entropy.Job) {
 	if own == nil {
 		return
 	}
+	if j.Lease.Grant.Slots > 0 {
+		p.restore(own, j.Lease.Grant)
+		return
+	}
 	if n := j.Spec.Nodes; n != nil && len(members) < n.Most {
 		own.group = p.group(j)
 	}
@@ -350,6 +364,11 @@ func (p *Planner) free(l *lease, used bool) {
 // the job may have run.
 func (p *Planner) end(l *lease, used bool) {
 	delete(p.leases, l.job)
+	if l.waits {
+		p.dequeue(l)
+		p.helped(l.node)
+		return
+	}
 	p.free(l, used)
 	for _, o := range l.others {
 		p.free(o, used)
@@ -360,6 +379,9 @@ func (p *Planner) end(l *lease, used bool) {
 	if l.key.most > 0 {
 		p.vacate(l.key, l.job)
 	}
+	if l.pool != nil {
+		p.leavePool(l.pool)
+	}
 }
 
 // Choice is a job that was chosen for a worker. It holds its room from then on,
@@ -369,6 +391,7 @@ type Choice struct {
 	Waited    string // what kept it waiting for more than a few seconds
 	Resources entropy.Resources
 	GPUs      []entropy.GPUShare
+	Grant     entropy.Grant
 }
 
 // Undo gives back the room of a job that was chosen and could not be assigned. It
@@ -393,7 +416,14 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 		if !e.exists() {
 			break
 		}
-		chosen = append(chosen, p.choose(node, p.spareEarmark(node, e), alternative, at))
+		e = p.spareEarmark(node, e)
+		o := p.trusted(node, e.kind())
+		c := p.choose(node, e, alternative, at)
+		if o != nil {
+			o.slots++
+			p.leases[c.ID].pool, c.Grant = o, o.grant()
+		}
+		chosen = append(chosen, c)
 	}
 	return chosen
 }
@@ -458,7 +488,7 @@ func (e entry) waited(now time.Time) string {
 func (p *Planner) place(n *node, e entry, nd *need, now time.Time) *lease {
 	g := e.group
 	id := e.id()
-	l := &lease{job: id, work: g.work, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
+	l := &lease{job: id, kind: e.kind(), work: g.work, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
 		gpuAmount: nd.Resources[entropy.ResourceGPU], level: level{g.name.level.depth, p.lenders[id]}}
 	if e.lane != nil {

@@ -47,6 +47,10 @@ type node struct {
 	earmarked map[entropy.JobID]*earmark
 	unsuited  float64 // until when it gets no earmarks, in the planner's seconds
 
+	acceptsGrants bool
+	pools         []*pool
+	lastPool      uint32 // the highest number of a pool so far
+
 	ending []*lease // its leases in the order of their ends, nil: to be sorted
 	place  int      // in the list of those with a free slot, from 1 on; 0: not there
 }
@@ -83,6 +87,10 @@ type lease struct {
 	amounts     []amount
 	gpus        []entropy.GPUShare
 	gpuAmount   entropy.Amount // of all of them, devices or not
+
+	kind  jobKind
+	pool  *pool // of a grant
+	waits bool  // in its pool: it holds no room yet
 }
 
 // ends returns when the lease's job ends at the latest, the zero time if nobody
@@ -121,6 +129,7 @@ func (p *Planner) SetWorker(w *entropy.Worker) {
 		p.nodes = slices.Insert(p.nodes, at, n)
 	}
 	p.unmarkAll(n)
+	p.recall(n)
 	p.count(n, -1)
 	n.worker = w
 	p.count(n, 1)

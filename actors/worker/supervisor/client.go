@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
@@ -163,6 +164,12 @@ func (c *Client) Start(ctx context.Context, items []StartItem) ([]*entropy.Error
 		err = fmt.Errorf("the supervisor answered %d of %d starts", len(reply.Errors), len(items))
 	}
 	return reply.Errors, err
+}
+
+// UpdateGrants passes an order to the supervisor's queue of granted jobs, if Hello.Grants.
+func (c *Client) UpdateGrants(ctx context.Context, o grantqueue.Order[StartItem]) (r grantqueue.Report, err error) {
+	err = c.call(ctx, opGrants, o, &r)
+	return r, err
 }
 
 // Stop asks assignments to end; see [Engine.Stop].

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -72,6 +73,7 @@ type Engine struct {
 	log      *slog.Logger
 	spool    *spool.Spool
 	watch    *deadline.Watch
+	grants   *grantqueue.Queue[StartItem]
 	root     *workspace.Root
 	slots    *slots
 	groups   *cgroups // nil: none on this machine
@@ -126,6 +128,7 @@ func OpenEngine(state string, log *slog.Logger) (*Engine, error) {
 func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, error) {
 	e := &Engine{log: log, idle: make(chan struct{}), closing: make(chan struct{}), removal: make(chan entropy.AssignmentID, 1024), consoles: newConsoles()}
 	e.patience, e.ceiling = hostPatience, ownCeiling()
+	e.grants = grantqueue.New(boottime.Now, func(items []StartItem) error { _, err := e.Start(items); return err })
 	var err error
 	if e.bootID, err = boottime.BootID(); err != nil {
 		return nil, err
@@ -246,6 +249,7 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 	defer func() {
 		e.watch.Remove(x.ID())
 		e.runs.Delete(x.ID())
+		e.grants.Done(x)
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.running--; e.running == 0 {
@@ -304,6 +308,7 @@ func (e *Engine) Held(ctx context.Context) ([]entropy.Held, error) {
 	}
 	_ = e.Running()          // a lock that somebody holds for ever is noticed here
 	_ = e.children.orphans() // reaps those that ended by themselves
+	e.grants.Sync()
 	held, err := e.spool.Held(ctx)
 	for i := range held {
 		if _, reads := e.reading.Load(held[i].AssignmentID); reads && !held[i].Spooled {

@@ -24,6 +24,7 @@ const maxFrame = 1 << 30
 const (
 	opHello     = "hello"
 	opStart     = "start"
+	opGrants    = "grants"
 	opStop      = "stop"
 	opSignal    = "signal"
 	opProcesses = "processes"
@@ -64,7 +65,8 @@ type Hello struct {
 
 	Processes bool `json:"processes,omitempty"` // it lists the processes of a job
 
-	Ends bool `json:"ends,omitempty"` // it tells of exits before they are durable
+	Ends   bool `json:"ends,omitempty"`   // it tells of exits before they are durable
+	Grants bool `json:"grants,omitempty"` // it has a queue for granted jobs
 
 	Trees bool `json:"trees,omitempty"` // it follows the plan in a workspace
 	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
@@ -104,10 +105,14 @@ func (s *server) talk(conn net.Conn) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var write sync.Mutex
 	var calls sync.WaitGroup
+	granted := false
 	defer func() {
 		cancel()
 		conn.Close()
 		calls.Wait()
+		if granted { // nobody could recall them or report their results
+			s.engine.grants.Update(grantqueue.Order[StartItem]{Recall: true})
+		}
 		s.mu.Lock()
 		delete(s.conns, conn)
 		s.idle.Reset(s.idleExit)
@@ -123,6 +128,7 @@ func (s *server) talk(conn net.Conn) {
 			s.attach(ctx, conn, r, &m)
 			return
 		}
+		granted = granted || m.Op == opGrants
 		calls.Go(func() {
 			growStack()
 			answer := message{ID: m.ID}
@@ -146,12 +152,14 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 	case opHello:
 		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true,
 			Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Batch: true, Processes: true,
-			Ends: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
+			Ends: true, Grants: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)
 			return startReply{errs}, err
 		})
+	case opGrants:
+		return decode(body, func(o grantqueue.Order[StartItem]) (any, error) { return s.engine.grants.Update(o), nil })
 	case opStop:
 		return decode(body, func(b stopBody) (any, error) { s.engine.Stop(b.Stop); return nil, nil })
 	case opSignal:
@@ -208,6 +216,7 @@ func (s *server) exits(ctx context.Context, b exitsBody) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.Wait)
 	defer cancel()
 	time.Sleep(restFor(int(s.engine.parent.waiting.Load()))) // each batch costs the control plane three calls
+	s.engine.grants.Gather(ctx)
 	s.engine.spool.Gather(ctx, b.After, b.Limit, b.Delay)
 	list, err := s.engine.spool.Exits(ctx, b.After, b.Limit)
 	if errors.Is(err, context.DeadlineExceeded) {

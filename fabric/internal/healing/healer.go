@@ -94,7 +94,9 @@ func (h *Healer) follow(batch []entropy.Change) {
 	for i := range batch {
 		switch state := batch[i].State.(type) {
 		case *entropy.Job:
-			if state.StartedAt != nil {
+			if before, ok := batch[i].Before.(*entropy.Job); ok && before.Granted() && state.Lease == nil && state.StartedAt != nil {
+				h.monitor.Ran(state, before.Lease.AssignmentID, now)
+			} else if state.StartedAt != nil || state.Granted() {
 				h.monitor.Job(state, now)
 			}
 		case *entropy.Worker:

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -39,7 +40,8 @@ func (m *Monitor) Forecast(j *entropy.Job, now time.Time) Forecast {
 			f.waiting += int(n)
 		}
 	}
-	for range min(int(j.Array.States[entropy.Assigned]), f.waiting-len(f.elapsed)) { // each has a slot already
+	slots := min(cmp.Or(m.grantedSlots(j, now), f.waiting), f.waiting)
+	for range min(int(j.Array.States[entropy.Assigned]), slots-len(f.elapsed)) {
 		f.elapsed = append(f.elapsed, 0)
 	}
 	if f.waiting = max(0, f.waiting-len(f.elapsed)); j.Array.Held > 0 {
@@ -47,6 +49,19 @@ func (m *Monitor) Forecast(j *entropy.Job, now time.Time) Forecast {
 	}
 	slices.Sort(f.elapsed)
 	return f
+}
+
+// grantedSlots returns in how many slots an array's recent grants take turns. Without grants,
+// each assigned member has its own.
+func (m *Monitor) grantedSlots(array *entropy.Job, now time.Time) (slots int) {
+	if t := m.tenants[array.TenantName()]; t != nil {
+		for _, s := range t.seats {
+			if j := s.granted; j != nil && arrayOf(j) == array.ID && now.Sub(j.Lease.GrantedAt) < j.AckTimeout() {
+				slots += j.Lease.Grant.Slots
+			}
+		}
+	}
+	return slots
 }
 
 // Range returns the 80 % range of the next duration, given at least [LeastRunsExpected] sorted

@@ -58,6 +58,8 @@ type seat struct {
 	failing  *alarm
 	slow     *alarm
 
+	granted *entropy.Job // the newest grant
+
 	trialJob    entropy.JobID       // the job that failed the last trial
 	beforeTrial entropy.Restriction // the quarantine before that
 	lastPause   time.Duration       // of the last quarantine
@@ -125,6 +127,8 @@ func (m *Monitor) Job(j *entropy.Job, now time.Time) {
 	switch {
 	case a != nil:
 		a.job = j
+	case j.Granted():
+		m.seat(j.TenantName(), j.Lease.WorkerID, now).granted = j
 	case j.State == entropy.Running:
 		if t := attemptOf(j, j.Lease.AssignmentID); t != nil && t.StartedAt != nil {
 			m.running[j.ID] = &attempt{job: j, id: t.AssignmentID, worker: t.WorkerID, started: *t.StartedAt, key: keyOf(j)}
@@ -132,6 +136,12 @@ func (m *Monitor) Job(j *entropy.Job, now time.Time) {
 	case j.State.Terminal() && len(j.Attempts) > 0:
 		m.settle(j)
 	}
+}
+
+// Ran is [Monitor.Job] for a change that records both the start and the end of an assignment.
+func (m *Monitor) Ran(j *entropy.Job, id entropy.AssignmentID, now time.Time) {
+	m.ended(&attempt{id: id, key: keyOf(j)}, j, now)
+	m.Job(j, now)
 }
 
 func attemptOf(j *entropy.Job, id entropy.AssignmentID) *entropy.Attempt {

@@ -72,7 +72,7 @@ func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
 func drawWorker(a *cli.App, w *workerDetail) error {
 	now := a.Now()
 	info := w.WorkerInfo
-	info.Running = max(info.Running, len(w.Jobs)) // the count can lag behind the jobs
+	info.Running = max(info.Running, min(len(w.Jobs), info.Slots)) // the count can lag behind the jobs, and granted ones may wait for a slot
 	if err := workerFacts(&info, now).Write(a.Stdout); err != nil {
 		return err
 	}

@@ -305,7 +305,7 @@ func (r *record) exitCode() string {
 func (r *record) restarts() int {
 	n := r.Attempt - len(r.Attempts)
 	for i := range r.Attempts {
-		if t := &r.Attempts[i]; t.StartedAt != nil && t != r.run {
+		if t := &r.Attempts[i]; (t.StartedAt != nil || t.End == entropy.EndLost) && t != r.run {
 			n++
 		}
 	}

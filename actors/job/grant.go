@@ -1,0 +1,19 @@
+package job
+
+import "github.com/entropy-fabric/entropy"
+
+// defersEnd reports whether a command would end a grant that its worker may still start. The
+// timer then ends the grant when that time is over, unless the worker reports it first.
+//
+// Invariant: a job without a lease does not start, so it can be canceled or held at once.
+func (a *Actor) defersEnd(cmd entropy.JobCommand) bool {
+	end, ok := cmd.(entropy.EndLease)
+	if !ok || !a.job.Granted() || end.AssignmentID != a.assignment || a.ackBy <= a.cfg.Listening() {
+		return false
+	}
+	// A worker that has rebooted proves nothing by a later registration without the job.
+	if _, known := a.presumed[a.assignment]; !known && (end.Before == 0 || a.job.Lease.Incarnation < end.Before) {
+		a.presumed = map[entropy.AssignmentID]entropy.EndLease{a.assignment: end}
+	}
+	return true
+}

@@ -1,0 +1,262 @@
+package planner
+
+import (
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A worker that succeeds at short jobs gets the next ones as grants; see [entropy.Grant]. Its
+// grants of one kind form a pool. Some of them hold room, like any lease. The others wait and hold
+// nothing: each takes over the room of one that ends. The worker runs only as many at once as hold
+// room, so slots, resources, limits and fair share need no rules of their own.
+
+const (
+	shortJob    = 1.0 // seconds that the jobs of a pool may take on average
+	grantAfter  = 4   // successes before the first grant
+	grantSpan   = 0.3 // seconds of work that wait in a pool, beside one job for each slot
+	maxWaiting  = 512 // grants in a pool
+	creditDecay = 0.5 // seconds in which the credit for a success falls to 1/e
+	poolMemory  = 2.0 // seconds after which successes no longer count
+)
+
+// jobKind is equal for jobs that probably take equally long, and that can use each other's room.
+type jobKind struct {
+	group *group // nil: the job cannot be granted
+	array entropy.JobID
+}
+
+func (e entry) kind() jobKind {
+	if !e.grantable || !e.mayBeEarmarked() {
+		return jobKind{}
+	}
+	if array := withoutIndex(e.name); array != e.name {
+		return jobKind{e.group, array}
+	}
+	return jobKind{group: e.group}
+}
+
+// pool is a worker's grants of one kind, and its recent results with that kind.
+type pool struct {
+	kind    jobKind // zero for one from before a restart, which gets no more grants
+	number  uint32
+	node    *node
+	slots   int      // grants that hold room; at least 1 while any wait
+	widest  int      // the most slots that a grant from before a restart names
+	waiting []*lease // the oldest first
+	level   int16    // the priority of the newest that waits
+	key     int64    // and its place in the queue
+
+	successes int     // halved by a failure
+	credit    float64 // successes, decayed until last
+	mean      float64 // of their run times, in seconds
+	last      float64 // time of the last one, in the planner's seconds
+}
+
+// SetGrants tells the planner whether a worker accepts grants.
+func (p *Planner) SetGrants(w entropy.WorkerID, accepts bool) {
+	if n := p.workers[w]; n != nil {
+		n.acceptsGrants = accepts
+	}
+}
+
+// trusted returns a worker's pool of a kind if it may get grants now, or nil.
+func (p *Planner) trusted(n *node, k jobKind) *pool {
+	o := n.pool(k)
+	if o == nil || !n.acceptsGrants || !n.takesEarmarks() || o.successes < grantAfter || o.mean > shortJob || p.now-o.last > poolMemory {
+		return nil
+	}
+	return o
+}
+
+func (n *node) pool(k jobKind) *pool {
+	for _, o := range n.pools {
+		if o.kind == k && k.group != nil {
+			return o
+		}
+	}
+	return nil
+}
+
+// window returns how many grants may wait. The credit limits that to about a second's results.
+func (o *pool) window() int {
+	return int(min(2*o.credit, float64(o.slots)*(1+grantSpan/max(o.mean, 1e-6)), maxWaiting))
+}
+
+func (o *pool) grant() entropy.Grant { return entropy.Grant{Pool: o.number, Slots: o.slots} }
+
+// learn notes how a lease of a grantable job has ended.
+func (p *Planner) learn(l *lease, j *entropy.Job) {
+	if l.kind.group == nil || !l.node.acceptsGrants {
+		return
+	}
+	o, t := l.node.pool(l.kind), j.LastAttempt()
+	if o == nil {
+		// The time keeps the number apart from those that the worker knows from before a restart.
+		l.node.lastPool = max(l.node.lastPool+1, uint32(p.time().Unix()))
+		o = p.addPool(&pool{kind: l.kind, node: l.node, number: l.node.lastPool})
+	}
+	switch {
+	case t != nil && t.End == entropy.EndFailed:
+		o.successes, o.credit = min(o.successes, grantAfter<<(failingStreak-1))/2, o.credit/2
+	case t == nil || t.End != entropy.EndSucceeded || t.Usage == nil:
+		o.successes, o.credit = 0, 0
+	default:
+		if p.now-o.last > poolMemory {
+			o.successes = 0
+		}
+		o.successes++
+		o.credit, o.last = o.credit*math.Exp((o.last-p.now)/creditDecay)+1, p.now
+		o.mean += (t.Usage.Wall.D().Seconds() - o.mean) / float64(min(o.successes, 32))
+	}
+}
+
+// addPool adds a pool to its worker, and forgets those that are no longer used.
+func (p *Planner) addPool(o *pool) *pool {
+	unused := func(old *pool) bool { return old.slots == 0 && p.now-old.last > poolMemory }
+	o.node.pools = append(slices.DeleteFunc(o.node.pools, unused), o)
+	return o
+}
+
+// Grant chooses up to limit jobs that wait at a worker for the room of its earlier grants. Call
+// it after [Planner.Pick] has served all workers that have room.
+func (p *Planner) Grant(w entropy.WorkerID, limit int, now time.Time) (chosen []Choice) {
+	at, n := p.tick(now), p.workers[w]
+	if n == nil || !slices.ContainsFunc(n.pools, func(o *pool) bool { return o.slots > 0 }) {
+		return nil
+	}
+	for others := 0; len(chosen) < limit; {
+		e := p.firstUnmarked(n)
+		if !e.exists() {
+			break
+		}
+		o, g := p.trusted(n, e.kind()), e.group
+		if o == nil || o.slots == 0 || len(o.waiting) >= o.window() || p.outranked(n, e) || p.nearLimit(g, p.waitingGrants+p.slots) {
+			break
+		}
+		if len(chosen) == 0 {
+			others = p.otherSlots(n, g)
+		}
+		if len(o.waiting)*others >= g.waiting*o.slots { // the other workers get their share of the last jobs
+			break
+		}
+		l := p.place(n, e, &g.needs[0], at)
+		chosen = append(chosen, Choice{ID: l.job, Waited: e.waited(at), Resources: g.needs[0].Resources, Grant: o.grant()})
+		o.level, o.key = e.level, e.key
+		p.remove(l.job)
+		p.enqueue(o, l)
+		if !slices.Contains(p.stocked, o) {
+			p.stocked = append(p.stocked, o)
+		}
+	}
+	return chosen
+}
+
+// otherSlots returns how many slots the other workers have that can run a group's jobs.
+func (p *Planner) otherSlots(n *node, g *group) (slots int) {
+	for _, other := range p.nodes {
+		if other != n && other.eligible(g) {
+			slots += other.worker.Capacity()
+		}
+	}
+	return slots
+}
+
+func (p *Planner) enqueue(o *pool, l *lease) {
+	l.pool, l.waits, p.leases[l.job] = o, true, l
+	o.waiting = append(o.waiting, l)
+	p.waitingGrants++
+}
+
+func (p *Planner) dequeue(l *lease) {
+	o := l.pool
+	if i := slices.Index(o.waiting, l); i == 0 {
+		o.waiting[0], o.waiting = nil, o.waiting[1:]
+	} else {
+		o.waiting = slices.Delete(o.waiting, i, i+1)
+	}
+	l.waits = false
+	p.waitingGrants--
+}
+
+// promote gives room to the first grant that waits in a pool.
+func (p *Planner) promote(o *pool) {
+	l := o.waiting[0]
+	p.dequeue(l)
+	o.slots++
+	p.begin(l)
+}
+
+// leavePool passes the room of a grant that has ended to the next one.
+func (p *Planner) leavePool(o *pool) {
+	if o.slots--; len(o.waiting) > 0 {
+		o.waiting[0].since = p.time()
+		p.promote(o)
+	}
+}
+
+// restore notes a grant that the planner did not choose.
+func (p *Planner) restore(l *lease, g entropy.Grant) {
+	n := l.node
+	i := slices.IndexFunc(n.pools, func(o *pool) bool { return o.number == g.Pool })
+	if i < 0 {
+		p.addPool(&pool{node: n, number: g.Pool})
+		i, n.lastPool = len(n.pools)-1, max(n.lastPool, g.Pool)
+	}
+	o := n.pools[i]
+	p.enqueue(o, l)
+	for o.widest = max(o.widest, g.Slots); o.slots < o.widest && len(o.waiting) > 0; {
+		p.promote(o)
+	}
+}
+
+// recall has a worker return the grants that it has not started.
+func (p *Planner) recall(n *node) {
+	for _, o := range n.pools {
+		if o.successes, o.credit = 0, 0; o.slots > 0 && !slices.Contains(p.recalled, n.worker.ID) {
+			p.recalled = append(p.recalled, n.worker.ID)
+		}
+	}
+}
+
+// Recalls returns the workers that must return the grants that they have not started. Idle are
+// the workers whose claims wait for jobs.
+func (p *Planner) Recalls(idle iter.Seq[entropy.WorkerID]) (workers []entropy.WorkerID) {
+	p.stocked = slices.DeleteFunc(p.stocked, func(o *pool) bool {
+		if len(o.waiting) > 0 && (p.overtaken(o) || p.couldStart(o.kind.group, idle)) {
+			p.recall(o.node)
+			return true
+		}
+		return len(o.waiting) == 0
+	})
+	workers, p.recalled = p.recalled, nil
+	return workers
+}
+
+// overtaken reports whether a more urgent job, or one of another tenant, waits for a pool's worker.
+func (p *Planner) overtaken(o *pool) bool {
+	for _, t := range p.order {
+		for _, g := range t.groups {
+			if p.competes(o.node, g) && (t != o.kind.group.tenant || g.jobs.first().level > o.level && g.jobs.first().key < o.key) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// couldStart reports whether an idle worker has room for a job of a group that has none queued.
+func (p *Planner) couldStart(g *group, idle iter.Seq[entropy.WorkerID]) bool {
+	if g.jobs.Len() > 0 || len(p.roomy) == 0 || !p.allowed(g) {
+		return false
+	}
+	for w := range idle {
+		if n := p.workers[w]; n != nil && n.eligible(g) && n.reserved == nil && n.fits(g.needs) >= 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,179 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// The agent passes grants to the queues of its executors, and tells the control plane which
+// have started and which are returned; see [entropy.Grant].
+
+type grantOrder = grantqueue.Order[supervisor.StartItem]
+
+// recalls orders a session's new grants and its recalls.
+type recalls struct {
+	mu      sync.Mutex
+	through uint64 // see entropy.Directives.Recall
+	newest  uint64 // the last claim that had grants
+}
+
+// acceptsGrants reports whether the session's next claim may be answered with grants.
+func (s *session) acceptsGrants() bool {
+	return s.reg.Grants && (s.n.exec == nil || s.n.exec.queuesGrants())
+}
+
+// takeGrants queues the grants of a claim that was first sent at a time on the boot clock, and
+// returns its other assignments. A grant that cannot run here is only returned: the job comes
+// again for an ACK, and is refused then.
+func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Duration) (others []entropy.Assignment) {
+	if !slices.ContainsFunc(as, func(a entropy.Assignment) bool { return a.Grant.Slots > 0 }) {
+		return as
+	}
+	s.recalls.mu.Lock()
+	defer s.recalls.mu.Unlock()
+	s.recalls.newest = seq
+	space, room := s.n.hasSpace(), s.n.slots.roomForGrants()
+	items := map[executor][]grantqueue.Item[supervisor.StartItem]{}
+	for i := range as {
+		a := &as[i]
+		if a.Grant.Slots == 0 {
+			others = append(others, *a)
+			continue
+		}
+		if seq <= s.recalls.through || s.n.preflight(a, space) != nil {
+			s.n.slots.decline(a)
+			continue
+		}
+		ex, startBy := s.n.executorFor(a), deadline.Trust(sent, a.AckTimeout.D())
+		if items[ex] == nil {
+			items[ex] = make([]grantqueue.Item[supervisor.StartItem], 0, len(as)-i)
+		}
+		s.n.slots.openGrant(a, ex, startBy)
+		items[ex] = append(items[ex], grantqueue.Item[supervisor.StartItem]{ID: a.AssignmentID, StartBy: startBy,
+			Grant: entropy.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
+	}
+	for ex, items := range items {
+		if err := s.n.updateGrants(s.n.life, ex, grantOrder{Items: items}); err != nil { // a later inventory tells which have started
+			s.n.log.Warn("cannot pass granted jobs to the executor", slog.Any("error", err))
+		}
+	}
+	return others
+}
+
+func (n *Node) updateGrants(ctx context.Context, ex executor, o grantOrder) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	r, err := ex.updateGrants(ctx, o)
+	n.slots.followGrants(r)
+	return err
+}
+
+// pollGrants asks all executors what has become of their grants. With recall, none waits afterward.
+func (n *Node) pollGrants(ctx context.Context, recall bool) (err error) {
+	for _, ex := range n.executors() {
+		err = cmp.Or(err, n.updateGrants(ctx, ex, grantOrder{Recall: recall}))
+	}
+	return err
+}
+
+// recall returns the waiting grants, unless that was done for this claim before.
+func (s *session) recall(through uint64) {
+	s.recalls.mu.Lock()
+	defer s.recalls.mu.Unlock()
+	if through > s.recalls.through && s.n.pollGrants(s.ctx, true) == nil { // else the next directives repeat it
+		s.recalls.through = through
+	}
+}
+
+// watchGrants polls the executors while they have grants. It needs no session.
+func (n *Node) watchGrants(ctx context.Context) {
+	for {
+		select {
+		case <-n.slots.grants.opened:
+		case <-ctx.Done():
+			return
+		}
+		for n.slots.openGrants() > 0 && retry.Sleep(ctx, grantqueue.ReportInterval) == nil {
+			_ = n.pollGrants(ctx, n.draining()) // the pump reports an executor that does not answer
+		}
+	}
+}
+
+// reportGrants reports starts and returns until the session ends.
+func (s *session) reportGrants() {
+	for wait := newBackoff(); s.ctx.Err() == nil; {
+		if err := s.sendReturns(s.ctx); err != nil {
+			s.failed(err)
+			s.n.trouble("cannot return granted jobs", err)
+			wait.Wait(s.ctx)
+			continue
+		}
+		wait.Reset()
+		for items := range slices.Chunk(s.n.slots.takeStarts(), entropy.MaxBatch) {
+			s.sendAck(items, nil) // if it fails, the next heartbeat reports the starts
+		}
+		select {
+		case <-s.n.slots.grants.due:
+		case <-s.ctx.Done():
+		}
+	}
+}
+
+// sendReturns gives back the grants that will not start. After an error they are still to be returned.
+func (s *session) sendReturns(ctx context.Context) error {
+	for items := range slices.Chunk(s.n.slots.returns(), entropy.MaxBatch) {
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		results, err := s.n.conf.Service.Refuse(limited, entropy.RefuseRequest{Incarnation: s.reg.Incarnation, Items: items})
+		cancel()
+		for _, r := range results {
+			if undecided(r.Error) || entropy.ErrorCode(r.Err()) == entropy.CodeDiskFull {
+				err = r.Error
+			} else {
+				s.n.slots.forgetReturn(r.AssignmentID)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishGrants returns the waiting grants of an agent that stops, and lets the results of the
+// others be delivered. Without that, they would run again if no agent follows.
+func (n *Node) finishGrants(ctx context.Context) {
+	if n.slots.openGrants() == 0 {
+		return
+	}
+	for n.pollGrants(ctx, true) == nil && !n.away.Load() && retry.Sleep(ctx, 10*time.Millisecond) == nil {
+		if results, parked := n.out.counts(); n.slots.openGrants() == 0 && results == parked {
+			return
+		}
+	}
+}
+
+// returnLastGrants follows the goodbye. It repeats the claim that the stop interrupted, because
+// grants that nobody returns count as possibly started.
+func (s *session) returnLastGrants(ctx context.Context) error {
+	if r := s.unanswered; r != nil && s.recalls.newest > 0 {
+		r.Wait = 0
+		reply, err := s.n.conf.Service.Claim(ctx, *r)
+		if err != nil {
+			return err
+		}
+		for _, a := range reply.Assignments {
+			s.n.slots.decline(&a)
+		}
+	}
+	return s.sendReturns(ctx)
+}

@@ -1,0 +1,219 @@
+// Package grantqueue starts granted jobs as slots become free; see [entropy.Grant].
+//
+// Each grant is either started or returned, never both. It is returned when it is recalled, when
+// its time to start is over, or when the jobs before it keep failing or turn out long.
+package grantqueue
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+)
+
+const (
+	// ReportInterval is how often to call [Queue.Update], and how long a job runs before its start is reported.
+	ReportInterval = 50 * time.Millisecond
+	// maxResultDelay is how long results gather while the waiting grants keep the slots busy.
+	maxResultDelay = 100 * time.Millisecond
+	// A pool starts nothing for failurePause after maxFailures in a row. That covers grants in transit.
+	maxFailures  = 3
+	failurePause = 250 * time.Millisecond
+	// A pool has stalled if no job has started for minStall plus three usual run times.
+	minStall = 150 * time.Millisecond
+	// firstRunTime is the usual run time of a pool until one of its jobs has ended.
+	firstRunTime = 300 * time.Millisecond
+	// forgetAfter is how long an empty pool is kept.
+	forgetAfter = 10 * time.Second
+)
+
+// Item is a granted job.
+type Item[T any] struct {
+	ID      entropy.AssignmentID `json:"id"`
+	Grant   entropy.Grant        `json:"grant"`
+	StartBy time.Duration        `json:"start_by"` // on the queue's clock
+	Job     T                    `json:"job"`
+}
+
+// Order adds the grants of one claim to a queue, or recalls all that wait. The zero value does neither.
+type Order[T any] struct {
+	Items  []Item[T] `json:"items,omitempty"`
+	Recall bool      `json:"recall,omitempty"`
+}
+
+// Report says what has become of grants since the last report. It omits those that have ended.
+type Report struct {
+	Started  map[entropy.AssignmentID]time.Duration `json:"started,omitempty"` // when, on the queue's clock
+	Returned []entropy.AssignmentID                 `json:"returned,omitempty"`
+}
+
+// Queue holds the grants of one executor. It is safe for concurrent use.
+type Queue[T any] struct {
+	now   func() time.Duration
+	start func([]T) error
+
+	mu       sync.Mutex
+	pools    map[uint32]*pool[T]
+	running  map[entropy.AssignmentID]run[T]
+	returned []entropy.AssignmentID
+	waiting  int // in all pools
+
+	urgent   bool          // a job has ended that the control plane shows as running
+	low      int           // Gather ends when no more than this many grants wait
+	gathered chan struct{} // closed to end Gather; nil while nobody gathers
+}
+
+type pool[T any] struct {
+	waiting        []Item[T]
+	slots, running int
+	failures       int // in a row
+
+	runTime, lastStart, pausedUntil time.Duration
+}
+
+type run[T any] struct {
+	pool     *pool[T]
+	began    time.Duration
+	reported bool
+}
+
+// New returns an empty queue. It calls start with its lock held. Start must record the jobs in
+// the spool and begin them, or fail and begin none.
+func New[T any](now func() time.Duration, start func([]T) error) *Queue[T] {
+	return &Queue[T]{now: now, start: start, pools: map[uint32]*pool[T]{}, running: map[entropy.AssignmentID]run[T]{}}
+}
+
+// Update carries out an order, and returns the next report.
+func (q *Queue[T]) Update(o Order[T]) (r Report) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.now()
+	q.add(o.Items, now)
+	for number, p := range q.pools {
+		if !o.Recall {
+			q.fill(p, now)
+		}
+		if o.Recall || p.stalled(now) {
+			q.giveBack(p)
+		}
+		if p.running == 0 && now-p.lastStart > forgetAfter {
+			delete(q.pools, number)
+		}
+	}
+	r.Started = map[entropy.AssignmentID]time.Duration{}
+	for id, x := range q.running {
+		if !x.reported && now-x.began >= ReportInterval {
+			x.reported = true
+			q.running[id], r.Started[id] = x, x.began
+		}
+	}
+	r.Returned, q.returned = q.returned, nil
+	q.checkGather()
+	return r
+}
+
+func (q *Queue[T]) add(items []Item[T], now time.Duration) {
+	slots := map[*pool[T]]int{}
+	for i := range items {
+		g := items[i].Grant
+		p := q.pools[g.Pool]
+		if p == nil {
+			p = &pool[T]{lastStart: now}
+			q.pools[g.Pool] = p
+		}
+		slots[p] = max(slots[p], g.Slots)
+		p.slots, p.waiting = slots[p], append(p.waiting, items[i])
+	}
+	q.waiting += len(items)
+}
+
+func (p *pool[T]) stalled(now time.Duration) bool {
+	return len(p.waiting) > 0 && (now >= p.waiting[0].StartBy || now-p.lastStart > minStall+3*cmp.Or(p.runTime, firstRunTime))
+}
+
+// fill starts the grants of a pool that have a slot.
+func (q *Queue[T]) fill(p *pool[T], now time.Duration) {
+	next := p.waiting[:max(0, min(p.slots-p.running, len(p.waiting)))]
+	if len(next) == 0 {
+		return
+	}
+	jobs, allowed := make([]T, len(next)), now >= p.pausedUntil
+	for i := range next {
+		jobs[i], allowed = next[i].Job, allowed && now < next[i].StartBy
+	}
+	if !allowed || q.start(jobs) != nil { // the jobs come again with an ACK, and that path reports the error
+		q.giveBack(p)
+		return
+	}
+	for i := range next {
+		q.running[next[i].ID] = run[T]{pool: p, began: now}
+	}
+	clear(next)
+	p.waiting, p.running, p.lastStart = p.waiting[len(next):], p.running+len(next), now
+	q.waiting -= len(next)
+}
+
+func (q *Queue[T]) giveBack(p *pool[T]) {
+	for i := range p.waiting {
+		q.returned = append(q.returned, p.waiting[i].ID)
+	}
+	q.waiting -= len(p.waiting)
+	p.waiting = nil
+}
+
+// Done starts the successors of jobs that have ended. Call it for all jobs, granted or not.
+func (q *Queue[T]) Done(exits ...spool.Exit) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.now()
+	for i := range exits {
+		x, granted := q.running[exits[i].ID()]
+		if q.urgent = q.urgent || !granted || x.reported; !granted {
+			continue
+		}
+		delete(q.running, exits[i].ID())
+		p, took := x.pool, now-x.began
+		p.running--
+		p.runTime = (7*cmp.Or(p.runTime, took) + took) / 8
+		if p.failures++; exits[i].Completion.Outcome == entropy.OutcomeSucceeded {
+			p.failures = 0
+		} else if p.failures >= maxFailures {
+			p.pausedUntil = now + failurePause
+		}
+	}
+	for _, p := range q.pools {
+		q.fill(p, now)
+	}
+	q.checkGather()
+}
+
+// Sync returns once the starts that are under way are in the spool.
+func (q *Queue[T]) Sync() { q.Done() }
+
+// Gather lets results gather, so that they share a flush and a commit. It returns when half of
+// the waiting grants have started, which leaves time to get more, and at once if none wait.
+func (q *Queue[T]) Gather(ctx context.Context) {
+	gathered := make(chan struct{})
+	q.mu.Lock()
+	q.low, q.gathered = q.waiting/2, gathered
+	q.checkGather()
+	q.mu.Unlock()
+	select {
+	case <-gathered:
+	case <-ctx.Done():
+	case <-time.After(maxResultDelay):
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.urgent, q.gathered = false, nil
+}
+
+func (q *Queue[T]) checkGather() {
+	if q.gathered != nil && (q.urgent || q.waiting <= q.low) {
+		close(q.gathered)
+		q.gathered = nil
+	}
+}

@@ -1,0 +1,157 @@
+package worker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// grants is the part of [slots] that concerns grants. It is guarded by slots.mu. A grant is open
+// until it ends, is returned, or is reported to run. Only in the last case does it take a slot
+// here; before that, the scheduler and the executor's queue limit it.
+type grants struct {
+	open     map[entropy.AssignmentID]*holding
+	started  []entropy.Held                           // to be reported
+	returned map[entropy.AssignmentID]entropy.Refusal // likewise
+
+	opened chan struct{} // holds a token when a grant was opened
+	due    chan struct{} // holds a token when there is something to report
+}
+
+func newGrants() grants {
+	return grants{open: map[entropy.AssignmentID]*holding{}, returned: map[entropy.AssignmentID]entropy.Refusal{},
+		opened: make(chan struct{}, 1), due: make(chan struct{}, 1)}
+}
+
+// roomForGrants returns how many slots other jobs leave, at least 1. The scheduler counts on more
+// while attempts that it has given up are still stopping.
+func (s *slots) roomForGrants() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := s.total
+	for _, h := range s.held {
+		if h.startBy == 0 && !h.inTree {
+			room--
+		}
+	}
+	return max(room, 1)
+}
+
+// crowded reports whether granted jobs have the slot of an assignment, if so many more are taken.
+// They were reported to run after the claim was sent. The caller holds mu.
+func (s *slots) crowded(a *entropy.Assignment, more int) bool {
+	if inTree(a) || len(s.held)-s.inTrees+more <= s.total {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.held)), func(h *holding) bool { return h.startBy != 0 })
+}
+
+func (s *slots) openGrant(a *entropy.Assignment, ex executor, startBy time.Duration) {
+	h := newHolding(a)
+	h.ex, h.startBy, h.acked, h.settled, h.simple = ex, startBy, true, true, false
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.grants.open[a.AssignmentID] = h
+	retry.Wake(s.grants.opened)
+}
+
+func (s *slots) openGrants() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.grants.open)
+}
+
+// followGrants notes an executor's report. It ignores grants that are not open.
+func (s *slots) followGrants(r grantqueue.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := &s.grants
+	for id, began := range r.Started {
+		if h := g.open[id]; h != nil {
+			s.held[id], h.terms.Began = h, began
+			g.reportStart(id, boottime.Now()-began)
+		}
+	}
+	for _, id := range r.Returned {
+		if h := g.open[id]; h != nil {
+			delete(g.open, id)
+			g.returned[id] = entropy.Refusal{JobID: h.job, AssignmentID: id, Transient: true}
+			retry.Wake(g.due)
+		}
+	}
+}
+
+func (g *grants) reportStart(id entropy.AssignmentID, ran time.Duration) {
+	g.started = append(g.started, entropy.Held{JobID: g.open[id].job, AssignmentID: id, Ran: entropy.Duration(ran)})
+	delete(g.open, id)
+	retry.Wake(g.due)
+}
+
+// endGrants closes the grants among exits. A completion reports the start, unless it has to wait for uploads.
+func (s *slots) endGrants(exits []spool.Exit) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range exits {
+		x := &exits[i]
+		if s.grants.open[x.ID()] != nil && !attachable(x) {
+			s.grants.reportStart(x.ID(), time.Since(x.Completion.StartedAt))
+		}
+		delete(s.grants.open, x.ID())
+	}
+}
+
+// reconcileGrants settles the grants that an executor never reported on, as after the death of a
+// supervisor. Held is what it had after a time on the boot clock.
+func (s *slots) reconcileGrants(ex executor, held []entropy.Held, at time.Duration) {
+	overdue := map[entropy.AssignmentID]bool{}
+	s.mu.Lock()
+	for id, h := range s.grants.open {
+		if h.ex == ex && h.startBy < at {
+			overdue[id] = true
+		}
+	}
+	s.mu.Unlock()
+	started := map[entropy.AssignmentID]time.Duration{}
+	for _, h := range held {
+		if overdue[h.AssignmentID] && !h.Spooled {
+			started[h.AssignmentID] = at
+		}
+		delete(overdue, h.AssignmentID)
+	}
+	s.followGrants(grantqueue.Report{Started: started, Returned: slices.Collect(maps.Keys(overdue))})
+}
+
+func (s *slots) takeStarts() (started []entropy.Held) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	started, s.grants.started = s.grants.started, nil
+	return started
+}
+
+// decline has an assignment returned that no executor has got.
+func (s *slots) decline(a *entropy.Assignment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.grants.returned[a.AssignmentID] = entropy.Refusal{JobID: a.JobID, AssignmentID: a.AssignmentID, Transient: true}
+	retry.Wake(s.grants.due)
+}
+
+// returns lists the grants that are still to be returned.
+func (s *slots) returns() []entropy.Refusal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Values(s.grants.returned), func(a, b entropy.Refusal) int { return cmp.Compare(a.AssignmentID, b.AssignmentID) })
+}
+
+func (s *slots) forgetReturn(id entropy.AssignmentID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.grants.returned, id)
+}

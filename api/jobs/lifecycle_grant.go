@@ -1,0 +1,138 @@
+package jobs
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Grant permits a worker to start an assignment without an ACK. The worker starts it within
+// Assignment.AckTimeout of first sending the claim, or returns it with a [Refusal]. It reports
+// the start with an ACK or with the completion. The zero value is no grant.
+type Grant struct {
+	Pool  uint32 `json:"pool"`  // grants of one pool take turns in the same slots of their worker
+	Slots int    `json:"slots"` // how many of them may run at once, from this claim on
+}
+
+const (
+	// grantTimeout is how long after its assignment a granted job may still start, unless its lease is shorter.
+	grantTimeout = 5 * time.Second
+	// maxGrantedSpec bounds the bytes of a granted job's payload, arguments and environment,
+	// because a worker holds hundreds of grants.
+	maxGrantedSpec = 32 << 10
+	// maxResultLag is how long before its arrival a granted job's end may be dated.
+	maxResultLag = time.Second
+
+	mayHaveStarted = "it may have started"
+)
+
+// Grantable reports whether the job's next assignment may be a [Grant]: it is the first, a second
+// start would surprise nobody, and the worker needs nothing but room to start it.
+func (j *Job) Grantable() bool {
+	s := &j.Spec
+	switch {
+	case j.Attempt > 0, s.Retry.NoRetry, s.Retry.maxLosses() < 2, s.ConcurrencyKey != "", s.Console != nil:
+	case s.Disconnect.Worker == DisconnectStop, s.Disconnect.LateResult == LateDiscard, s.NotAfter != nil:
+	case s.Nodes != nil, s.Resources[ResourceGPU] > 0, len(s.AnyOf) > 0, s.Checkpoint != nil, j.Lineage != nil:
+	default:
+		return !s.needsFetch() && s.launchSize() <= maxGrantedSpec
+	}
+	return false
+}
+
+func (s *JobSpec) launchSize() int {
+	size := len(s.Payload)
+	for _, arg := range s.Command {
+		size += len(arg)
+	}
+	for name, value := range s.Env {
+		size += len(name) + len(value)
+	}
+	return size
+}
+
+// Granted reports whether the job has a [Grant] whose start has not been reported. It may have started.
+func (j *Job) Granted() bool { return j.Lease != nil && !j.Lease.Acked && j.Lease.Grant.Slots > 0 }
+
+// AckTimeout returns how long the worker has to acknowledge the job's assignment, or to start its grant.
+func (j *Job) AckTimeout() time.Duration {
+	if j.Granted() {
+		return min(grantTimeout, j.Lease.TTL.D())
+	}
+	return j.Spec.AckTimeoutOrDefault()
+}
+
+// lostGrant reports whether the attempt was lost before its start was reported.
+func (t *Attempt) lostGrant() bool { return t.End == EndLost && t.StartedAt == nil }
+
+// started returns the start of the live assignment, which has run for so long at now.
+func (j *Job) started(ran time.Duration, now time.Time) JobEvent {
+	if j.Granted() {
+		now = now.Add(-max(0, min(ran, now.Sub(j.Lease.GrantedAt)))).Truncate(time.Millisecond)
+	}
+	return JobEvent{JobStarted, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: j.Lease.WorkerID}}
+}
+
+// endedAt returns the time to record for the end of the live assignment. The results of grants
+// arrive in batches, so the worker's clock is used if it is plausible.
+func (c *Complete) endedAt(j *Job, now time.Time) time.Time {
+	at := c.FinishedAt.UTC().Truncate(time.Millisecond)
+	if j.Lease.Grant.Slots == 0 || j.CancelRequested || at.After(now) || now.Sub(at) > maxResultLag ||
+		c.StartedAt.Before(j.Lease.GrantedAt) || at.Before(j.Lease.GrantedAt) || at.Before(plain.Value(j.StartedAt)) {
+		return now
+	}
+	return at
+}
+
+// returnGrant ends a grant that has certainly not started.
+func (j *Job) returnGrant(now time.Time) Decision {
+	d := one(JobReleased, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: j.Lease.WorkerID, Cause: CauseReturned})
+	if j.CancelRequested {
+		d.Events = append(d.Events, JobEvent{JobCanceled, now, JobAttrs{Reason: ReasonCancel, Message: j.Message}})
+	}
+	return d
+}
+
+// returnLate decides on a grant that its worker returns after it was lost.
+func (j *Job) returnLate(t *Attempt, now time.Time) Decision {
+	if !t.lostGrant() || !j.canReturn(t) || j.Attempt != t.Number {
+		return Decision{Repeat: true}
+	}
+	d := one(JobRefunded, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Cause: CauseReturned})
+	if j.State == Lost {
+		d.Events = append(d.Events, JobEvent{JobRetrying, now, JobAttrs{RetryAt: &now}})
+	}
+	return d
+}
+
+// endGrant decides on a grant whose lease ends without a report. The loss is free, and the next
+// attempt needs an ACK, so a job that crashes its hosts is caught one attempt later.
+func (c EndLease) endGrant(j *Job, now time.Time) Decision {
+	// The worker's spool would have the start, unless its host has rebooted since the claim.
+	if c.Cause == CauseForgotten && !c.Unproven && c.Before == j.Lease.Incarnation+1 {
+		return j.returnGrant(now)
+	}
+	if j.CancelRequested {
+		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: mayHaveStarted + "; its lease ended after the cancel request"})
+	}
+	c.Uncounted, c.Message = true, mayHaveStarted+plain.Because(c.Message)
+	return c.lose(j, now)
+}
+
+// applyReturned forgets a returned grant, which was the job's only assignment.
+func (j *Job) applyReturned() {
+	j.Attempt, j.Attempts, j.Lease, j.LastAcked = 0, nil, nil, ""
+	if !j.Held && !j.CancelRequested {
+		j.Message = ""
+	}
+}
+
+// applyLateStart notes that a lost grant turned out to have started.
+func (j *Job) applyLateStart(id core.AssignmentID) {
+	if t := j.attempt(id); t != nil && t.lostGrant() {
+		t.StartedAt = new(t.AssignedAt)
+		j.StartedAt = cmp.Or(j.StartedAt, t.StartedAt)
+	}
+}
