@@ -146,3 +146,23 @@ func TestFisher(t *testing.T) {
 		t.Errorf("%v, %v", all, most)
 	}
 }
+
+func TestAttemptsThatStartAndEndInOneChangeCount(t *testing.T) {
+	m, spec := New(), entropy.JobSpec{Name: "short"}
+	for i := range 30 {
+		j := running(fmt.Sprint(i), spec, epoch)
+		ended := done(j, epoch.Add(time.Millisecond))
+		if i == 0 {
+			ended.State, ended.Attempts[0].End, ended.Attempts[0].Reason = entropy.Retrying, entropy.EndFailed, entropy.ReasonExit
+		}
+		m.Ran(ended, j.Lease.AssignmentID, epoch)
+		m.Job(ended, epoch)
+	}
+	if s := m.seat(entropy.DefaultTenant, "w", epoch); s.tenant.successes != 29 || len(s.open) != 1 {
+		t.Errorf("%v successes and %d failures, want 29 and 1", s.tenant.successes, len(s.open))
+	}
+	m.Job(running("hangs", spec, epoch), epoch)
+	if m.Tick(epoch.Add(time.Minute)); m.Stuck("hangs") == "" {
+		t.Error("a job that hangs is not stuck")
+	}
+}
