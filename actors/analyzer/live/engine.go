@@ -98,7 +98,11 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 	if entry.Origin == journalOrigin {
 		e.observed = e.mapper.Append(e.observed[:0], v)
 		for i := range e.observed {
-			e.observe(&e.observed[i], ownSystem, v.ID)
+			if o := &e.observed[i]; o.At.Before(v.TS) {
+				e.observePast(o)
+			} else {
+				e.observe(o, ownSystem, v.ID)
+			}
 		}
 	} else if o, ok := analyzer.FromEvent(v); ok {
 		system := v.Source.System
@@ -165,6 +169,22 @@ func (e *engine) observe(o *analyzer.Observation, system, cause string) {
 	}
 }
 
+// observePast shows the analyzer a step that the mapper had deferred. Its event came in time,
+// so it says nothing about the source's clock.
+func (e *engine) observePast(o *analyzer.Observation) {
+	o.Entity, o.Case, o.Source = name(o.Entity), name(o.Case), e.source(ownSystem).system
+	e.events++
+	e.analyzer.Observe(*o, o.At)
+}
+
+// observeOverdue opens the cases of the short jobs that have not ended by now.
+func (e *engine) observeOverdue(now time.Time) {
+	e.observed = e.mapper.Overdue(e.observed[:0], now)
+	for i := range e.observed {
+		e.observePast(&e.observed[i])
+	}
+}
+
 // maxName bounds what is kept of a name, in bytes: an event may be much longer.
 const maxName = 256
 
@@ -213,6 +233,7 @@ func (e *engine) marks(now time.Time) {
 	}
 	for e.mark.Before(last) {
 		e.mark = e.mark.Add(Grid)
+		e.observeOverdue(e.mark)
 		for _, s := range e.order {
 			if d, became := s.quiet(e.mark); became {
 				e.silence(s, d)
@@ -236,6 +257,7 @@ func (e *engine) tick(now time.Time) { e.marks(now) }
 // restarted notes that nobody listened between the row before and the newest.
 func (e *engine) restarted(before time.Time) {
 	e.mark = e.received.Truncate(Grid)
+	e.observeOverdue(e.received) // so that the gap excuses them too
 	for _, s := range e.order {
 		if s.current && !before.IsZero() {
 			e.analyzer.Excuse(s.system, e.received.Sub(before))

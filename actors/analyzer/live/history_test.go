@@ -300,7 +300,7 @@ func TestHistoryTeachesTheSame(t *testing.T) {
 	var rows []entropy.LedgerEntry
 	for i, e := range [][4]string{
 		{journalOrigin, entropy.JobSubmitted, "job:1", `{"state":"pending","spec":{"queue":"gpu","command":["/bin/report","x"],"env":{"A":"b"}}}`},
-		{journalOrigin, entropy.JobAssigned, "job:1", `{"worker_id":"w","assignment_id":"a"}`},
+		{journalOrigin, entropy.JobAssigned, "job:1", `{"worker_id":"w","assignment_id":"a","grant":{"pool":1,"slots":4}}`},
 		{journalOrigin, entropy.JobStarted, "job:1", `{}`},
 		{journalOrigin, entropy.JobFailed, "job:1", `{"reason":"exit"}`},
 		{journalOrigin, entropy.ActionAcceptedType, "action:1", `{"command":"page","executor":"x"}`},

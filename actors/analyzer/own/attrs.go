@@ -15,6 +15,7 @@ type jobAttrs struct {
 	WorkerID     string         `json:"worker_id"`
 	Reason       entropy.Reason `json:"reason"`
 	Cause        entropy.Cause  `json:"cause"`
+	Grant        *struct{}      `json:"grant"`
 }
 
 // jobSpec is the part of a spec that names a job.
@@ -48,6 +49,8 @@ func (a *jobAttrs) member(name, value []byte) bool {
 		return skim.String(value, &a.Reason)
 	case "cause":
 		return skim.String(value, &a.Cause)
+	case "grant":
+		a.Grant = new(struct{})
 	}
 	return true
 }

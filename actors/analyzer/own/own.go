@@ -46,6 +46,10 @@ type Mapper struct {
 	actions remembered[*action]
 	freed   time.Time // when an attempt last gave up its slot
 	last    names     // the names of the jobs before, whose memory the next ones share
+
+	runs     remembered[int] // by name, the jobs in a row that were short
+	underWay []*job          // deferred jobs that were assigned, and some that are no longer deferred
+	source   string          // of their events
 }
 
 // job is what is remembered of an open job.
@@ -53,7 +57,8 @@ type job struct {
 	name, queue string // as entities; "": not known
 	caseID      string
 	pending     time.Time
-	*attempt    // nil while it has only been submitted: most of a long queue
+	deferred    bool // its steps have not been observed; see shortRun
+	*attempt         // nil while it has only been submitted: most of a long queue
 }
 
 // attempt is what is remembered of a job's newest attempt.
@@ -62,6 +67,8 @@ type attempt struct {
 	assignment        string
 	assigned, started time.Time
 	running           bool
+	granted           bool // it waits at its worker for a slot
+	returned          bool // the worker gave the grant back
 }
 
 // names are entities.
@@ -84,14 +91,15 @@ type action struct {
 // Observations returns what an event says. The observations are valid for good.
 func (m *Mapper) Observations(e *entropy.Event) []analyzer.Observation { return m.Append(nil, e) }
 
-// Append appends the observations of an event to all.
+// Append appends the observations of an event to all. They may begin with earlier steps of
+// its job; see [Mapper.Overdue].
 func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer.Observation {
 	if m.jobs.limit == 0 {
 		m.jobs.limit = m.Limit
 		if m.jobs.limit <= 0 {
 			m.jobs.limit = 100_000
 		}
-		m.actions.limit = m.jobs.limit
+		m.actions.limit, m.runs.limit = m.jobs.limit, m.jobs.limit
 	}
 	kind, id := entropy.SplitEntity(e.EntityID)
 	first := len(all)
@@ -110,7 +118,7 @@ func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer
 		}
 	}
 	for i := first; i < len(all); i++ {
-		all[i].At, all[i].Source = e.TS, e.Source.System
+		all[i].At, all[i].Source = cmp.Or(all[i].At, e.TS), e.Source.System
 	}
 	return all
 }
@@ -141,6 +149,11 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 		j.attempt = new(attempt)
 	}
 	j.learn(&attrs, &m.last)
+	all = m.followRun(all, j, e, &attrs)
+	if e.Type == entropy.JobReleased && attrs.Cause == entropy.CauseReturned { // its case rests until the next start
+		j.returned, j.pending = true, time.Time{}
+		return all
+	}
 	if e.Type == entropy.JobHeld && j.name != "" && !j.running {
 		return append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})
 	}
@@ -154,19 +167,37 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	if j.attempt != nil && j.running && (last || leavesSlot[e.Type]) {
 		m.freed = e.TS
 	}
+	repeated := e.Type == entropy.JobAssigned && j.returned
 	all = j.happened(all, e, &attrs, id)
-	if j.name != "" { // one that was forgotten, or began before the ledger: its name is not known any more
-		all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: last, Open: true})
-		if e.Type == entropy.JobAssigned || e.Type == entropy.JobStarted {
-			all[len(all)-1].Least = prompt
-		}
-		// it is not late behind other jobs
-		if j.pending.Equal(e.TS) && e.Type != entropy.JobAssigned && e.Type != entropy.JobStarted && !last && len(m.jobs.now)+len(m.jobs.old) > 1 {
-			all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})
-		}
+	if j.name != "" && !j.deferred && !repeated { // without a name it was forgotten, or began before the ledger
+		all = j.step(all, e.Type, e.TS, e.Source.System, !last && m.waitsItsTurn(j, e))
 	}
 	if last {
+		j.deferred = false
 		m.jobs.remove(id)
+	}
+	return all
+}
+
+// crowded reports whether more than one job is open.
+func (m *Mapper) crowded() bool { return len(m.jobs.now)+len(m.jobs.old) > 1 }
+
+// waitsItsTurn reports whether an event leaves a job behind others, where it cannot be late.
+func (m *Mapper) waitsItsTurn(j *job, e *entropy.Event) bool {
+	if e.Type == entropy.JobAssigned {
+		return j.granted
+	}
+	return j.pending.Equal(e.TS) && e.Type != entropy.JobStarted && m.crowded()
+}
+
+// step appends a step of the job's case. With hold, the case rests until its next step.
+func (j *job) step(all []analyzer.Observation, typ string, at time.Time, source string, hold bool) []analyzer.Observation {
+	o := analyzer.Observation{Entity: j.name, Step: tail(typ), Case: j.caseID, At: at, Source: source, Last: terminal[typ], Open: true}
+	if typ == entropy.JobAssigned || typ == entropy.JobStarted {
+		o.Least = prompt
+	}
+	if all = append(all, o); hold {
+		all = append(all, analyzer.Observation{Entity: j.name, Step: o.Step, Case: j.caseID, At: at, Source: source, Hold: true, Alone: true})
 	}
 	return all
 }
@@ -198,10 +229,9 @@ func (j *job) learn(attrs *jobAttrs, last *names) {
 // happened moves a job on and appends what its event says of others.
 func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobAttrs, id string) []analyzer.Observation {
 	one := func(entity, step string, from time.Time) {
-		o := analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment, Alone: true, Least: prompt}
 		if !from.IsZero() {
-			o.Timed, o.Latency = true, e.TS.Sub(from)
-			all = append(all, o)
+			all = append(all, analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment,
+				Alone: true, Least: prompt, Timed: true, Latency: e.TS.Sub(from)})
 		}
 	}
 	switch e.Type {
@@ -216,8 +246,9 @@ func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobA
 			one(j.queue, "wait", j.pending)
 		}
 		j.assigned, j.started, j.running = e.TS, time.Time{}, false
+		j.granted, j.returned = attrs.Grant != nil, false
 	case entropy.JobStarted:
-		if j.worker != "" {
+		if j.worker != "" && !j.granted && !j.deferred {
 			one(j.worker, "ack", j.assigned)
 		}
 		j.started, j.running = e.TS, true

@@ -15,7 +15,7 @@ import (
 var (
 	keptTags     = []string{"step", "outcome", "result"}
 	keptExternal = []string{"latency_ms", "duration_ms", "latency_sec", "value", "outcome"}
-	keptJournal  = []string{"state", "assignment_id", "worker_id", "reason", "cause",
+	keptJournal  = []string{"state", "assignment_id", "worker_id", "reason", "cause", "grant",
 		"command", "dry_run", "executor", "attempt_id", "outcome", "kind", "duration_ms"}
 )
 
@@ -53,11 +53,11 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 }
 
 // pick completes a JSON object with the members of attrs that have one of the names and a
-// short, plain value.
+// short, plain value. The only object that it keeps is a grant.
 func pick(object, attrs []byte, names []string) []byte {
 	begun := len(object)
 	add := func(name, value []byte) bool {
-		if slices.Contains(names, string(name)) && len(value) <= longestValue && value[0] != '{' && value[0] != '[' {
+		if slices.Contains(names, string(name)) && len(value) <= longestValue && (value[0] != '{' || string(name) == "grant") && value[0] != '[' {
 			if len(object) > 1 {
 				object = append(object, ',')
 			}

@@ -1,0 +1,134 @@
+package live
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+)
+
+// shortJobs writes the events of granted jobs into a ledger.
+type shortJobs struct {
+	*rig
+	at   time.Time
+	last int
+}
+
+// newShortJobs returns a ledger with a queued job and 1,000 that have succeeded.
+func newShortJobs(t *testing.T) *shortJobs {
+	s := &shortJobs{rig: newRig(t, settings()), at: day0}
+	s.submit()
+	s.run(1000, entropy.JobSucceeded)
+	return s
+}
+
+func (s *shortJobs) event(after time.Duration, typ, attrs string) {
+	s.at = s.at.Add(after)
+	e := step(ownSystem, fmt.Sprint("job:", s.last), "", "", s.at)
+	e.Type, e.Tags, e.Attrs = typ, nil, []byte(attrs)
+	s.ledger.put(s.t, s.at, e)
+	s.ledger.rows[len(s.ledger.rows)-1].Origin = journalOrigin
+}
+
+func (s *shortJobs) submit() {
+	s.last++
+	s.event(time.Millisecond, entropy.JobSubmitted, `{"spec":{"name":"short"},"state":"pending"}`)
+}
+
+func (s *shortJobs) grant(after time.Duration) {
+	s.event(after, entropy.JobAssigned, `{"assignment_id":"a","worker_id":"w","grant":{"pool":1,"slots":4}}`)
+}
+
+func (s *shortJobs) start() {
+	s.submit()
+	s.grant(time.Millisecond)
+	s.event(time.Millisecond, entropy.JobStarted, `{}`)
+}
+
+func (s *shortJobs) run(n int, end string) {
+	for range n {
+		s.start()
+		s.event(50*time.Millisecond, end, `{"reason":"exit"}`)
+	}
+	s.drain(s.at)
+}
+
+// found lets a minute pass, and returns the deviations of a channel. A replay must find the same.
+func (s *shortJobs) found(channel string) []entropy.Deviation {
+	s.at = s.at.Add(time.Minute)
+	s.tick(s.at)
+	again := newRig(s.t, settings())
+	for _, row := range s.ledger.rows {
+		if row.Origin == journalOrigin {
+			row.Row = uint64(len(again.ledger.rows) + 1)
+			again.ledger.rows = append(again.ledger.rows, row)
+		}
+	}
+	again.tick(s.at)
+	ids := func(r *rig) []string { return slices.Sorted(maps.Keys(r.ledger.all(s.t, entropy.EntropyDeviation))) }
+	if got, want := ids(again), ids(s.rig); !slices.Equal(got, want) {
+		s.t.Errorf("a replay finds %v, want %v", got, want)
+	}
+	return s.deviations(channel)
+}
+
+func TestShortJobsAreObservedOnce(t *testing.T) {
+	s := newShortJobs(t)
+	before := s.engine.events
+	s.run(100, entropy.JobSucceeded)
+	if n := s.engine.events - before; n != 300 { // for its queue, its worker and its name
+		t.Errorf("%d observations of 100 jobs", n)
+	}
+	if found := s.found(""); len(found) > 0 {
+		t.Errorf("found %+v", found)
+	}
+}
+
+func TestAShortJobThatHangsIsMissed(t *testing.T) {
+	for name, then := range map[string]func(*shortJobs){
+		"as the last": func(*shortJobs) {},
+		"among others": func(s *shortJobs) {
+			s.tick(s.at.Add(20 * time.Second))
+			s.at = s.at.Add(20 * time.Second)
+			s.run(300, entropy.JobSucceeded)
+		},
+		"for a while": func(s *shortJobs) { s.event(5*time.Second, entropy.JobSucceeded, `{}`) },
+	} {
+		s := newShortJobs(t)
+		s.start()
+		started := s.at
+		then(s)
+		if found := s.found(analyzer.Missing); len(found) == 0 || found[0].Step != "started" || !found[0].Window.From.Equal(started) {
+			t.Errorf("%s: found %+v", name, found)
+		}
+	}
+}
+
+func TestFailingShortJobsAreFound(t *testing.T) {
+	s := newShortJobs(t)
+	s.run(200, entropy.JobFailed)
+	if found := s.found(analyzer.Outcome); len(found) == 0 || len(s.deviations(analyzer.Unseen)) == 0 {
+		t.Errorf("found %+v", s.deviations(""))
+	}
+}
+
+func TestGrantsMayWaitAndReturn(t *testing.T) {
+	s := newShortJobs(t)
+	for i := range 200 {
+		s.submit()
+		s.grant(time.Millisecond)
+		for range i % 3 {
+			s.event(time.Second, entropy.JobReleased, `{"assignment_id":"a","worker_id":"w","cause":"returned"}`)
+			s.grant(time.Duration(i) * time.Second)
+		}
+		s.event(4*time.Second, entropy.JobStarted, `{}`)
+		s.event(50*time.Millisecond, entropy.JobSucceeded, `{}`)
+	}
+	if found := s.found(""); len(found) > 0 {
+		t.Errorf("found %+v", found)
+	}
+}

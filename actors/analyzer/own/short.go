@@ -1,0 +1,87 @@
+package own
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+)
+
+// In a long run of short jobs, the steps of one more teach nothing. Such a job is deferred: only
+// the end of its attempt is observed. If it does anything unusual, its steps are observed after all.
+
+// shortRun is how many jobs of a name must succeed promptly in a row before the next are deferred.
+// An unusual job ends the run, so deferring raises the learned share of those by at most 1/shortRun.
+const shortRun = 500
+
+// routine reports whether an event is what a short job does next.
+func (j *job) routine(e *entropy.Event, attrs *jobAttrs) bool {
+	switch e.Type {
+	case entropy.JobSubmitted, entropy.JobAssigned:
+		return true
+	case entropy.JobReleased:
+		return attrs.Cause == entropy.CauseReturned
+	case entropy.JobStarted:
+		return j.granted || e.TS.Sub(j.assigned) < prompt
+	case entropy.JobSucceeded:
+		return j.running && e.TS.Sub(j.started) < prompt
+	}
+	return false
+}
+
+// followRun decides whether a job is deferred, before its event is applied. It appends the
+// earlier steps of one that no longer is.
+func (m *Mapper) followRun(all []analyzer.Observation, j *job, e *entropy.Event, attrs *jobAttrs) []analyzer.Observation {
+	switch {
+	case j.name == "":
+	case !j.routine(e, attrs):
+		m.runs.remove(j.name)
+		return j.catchUp(all, e.TS, e.Source.System)
+	case e.Type == entropy.JobSubmitted:
+		j.deferred = attrs.State == entropy.Pending && m.crowded() && m.runs.get(j.name) >= shortRun
+	case e.Type == entropy.JobSucceeded:
+		m.runs.put(j.name, m.runs.get(j.name)+1)
+	case e.Type == entropy.JobAssigned && j.deferred:
+		if len(m.underWay) == cap(m.underWay) {
+			m.dropFollowed()
+			m.underWay = slices.Grow(m.underWay, len(m.underWay))
+		}
+		m.underWay, m.source = append(m.underWay, j), e.Source.System
+	}
+	return all
+}
+
+// Overdue appends the steps, with their own times, of jobs that were expected to be short and
+// have not ended by now. Call it every few seconds, or a short job that hangs is never missed.
+func (m *Mapper) Overdue(all []analyzer.Observation, now time.Time) []analyzer.Observation {
+	for _, j := range m.underWay {
+		if now.Sub(j.assigned) >= prompt {
+			all = j.catchUp(all, now, m.source)
+		}
+	}
+	m.dropFollowed()
+	return all
+}
+
+func (m *Mapper) dropFollowed() {
+	m.underWay = slices.DeleteFunc(m.underWay, func(j *job) bool { return !j.deferred })
+}
+
+// catchUp appends the steps that were deferred. The wait in the queue is not learned, so the
+// submission is dated at its end.
+func (j *job) catchUp(all []analyzer.Observation, now time.Time, source string) []analyzer.Observation {
+	if !j.deferred {
+		return all
+	}
+	j.deferred = false
+	if j.assigned.IsZero() {
+		return j.step(all, entropy.JobSubmitted, now, source, true)
+	}
+	all = j.step(all, entropy.JobSubmitted, j.assigned, source, true)
+	all = j.step(all, entropy.JobAssigned, j.assigned, source, j.granted)
+	if j.running {
+		all = j.step(all, entropy.JobStarted, j.started, source, false)
+	}
+	return all
+}
