@@ -245,8 +245,8 @@ func slowLink(t *testing.T) {
 	before, size := p.pairing("a"), testenv.Count(4, 40)
 	p.until(`head -c %dM /dev/urandom >large; mkdir -p tree; head -c %[1]dM /dev/urandom | split -b 100k - tree/ &&
 		entropy submit --id large --hold --input large --input tree -- sh -c 'cmp large $0/large && diff -r tree $0/tree' $PWD`, size)
-	primary, _ := p.paired()
+	p.paired()
 	t.Logf("%d MB: the pairing ended %d times", 2*size, p.pairing("a")-before)
-	p.kill(primary)
+	p.killPrimary()
 	p.until("entropy release large; entropy wait large")
 }

@@ -23,6 +23,7 @@ func TestPair(t *testing.T) {
 		"primary killed": primaryKilled, "links cut": linksCut, "power cuts": powerCuts, "witness": witnessFails,
 		"disks": disksFail, "no witness": noWitness, "storm": storm, "unflushed data": unflushedDataLost,
 		"disk storm": diskStorm, "rolled back": rolledBackStartsFirst, "slow link": slowLink, "two faults": twoFaults,
+		"late grant": lateGrant,
 	} {
 		all.Go(func() { t.Run(name, scenario) })
 	}
@@ -41,13 +42,13 @@ func primaryKilled(t *testing.T) {
 	await.Until(t, "the job to run", func() bool { _, err := os.Stat(p.Dir + "/began"); return err == nil })
 	p.executor()
 	p.greets()
-	primary, standby := p.paired()
+	p.paired()
 	p.until(`entropy submit --id actor --actor --no-retry -- sh -c 'touch $0/listens; entropy recv --timeout 1h' $PWD`)
 	p.until("test -e listens")
 	p.note("last")
 	p.until(`entropy submit --id short --wait --array 1-20 --artifact r -- sh -c 'echo out {}; echo file {} >r' &&
 		entropy submit --id talks --wait --array 1-20 -- echo out {}`) // these results travel with their completions
-	p.kill(primary)
+	primary, standby := p.killPrimary()
 	began := time.Now()
 	p.until(`entropy submit --id next --wait --secret WORD=word -- sh -c 'test $WORD = sesame'`)
 	t.Logf("the next job had run %.1f s after the kill", time.Since(began).Seconds())
@@ -75,9 +76,9 @@ func linksCut(t *testing.T) {
 		func(primary, standby string) string { p.cut(primary, standby, "w"); return standby },
 		func(primary, standby string) string { p.signal(primary, syscall.SIGSTOP); return standby },
 	} {
-		primary, standby := p.paired()
 		id := fmt.Sprint("before", i)
 		p.note(id)
+		primary, standby := p.paired()
 		survivor := fault(primary, standby)
 		await.Until(t, "a plane to be alone", func() bool { return p.role("a") == "alone" || p.role("b") == "alone" })
 		alone, loser := primary, standby
@@ -170,7 +171,7 @@ func disksFail(t *testing.T) {
 	primary, standby := p.paired()
 	p.note("old")
 	p.signal(primary, syscall.SIGSTOP)
-	p.Sh("cp -a %s snapshot", primary)
+	p.Until("rm -rf snapshot; cp -a %s snapshot", primary)
 	p.kill(primary, standby)
 	p.up(primary, standby)
 	p.paired()
@@ -195,7 +196,7 @@ func disksFail(t *testing.T) {
 	p.missing(addresses[standby])
 	p.root("mount -o remount,size=400m %s/%s", p.Dir, standby)
 	p.paired()
-	p.kill(primary)
+	p.killPrimary()
 	p.has("old", "new", "alone", "large")
 }
 

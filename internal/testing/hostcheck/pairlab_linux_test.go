@@ -149,6 +149,26 @@ func (p *pairLab) paired() (primary, standby string) {
 	return primary, standby
 }
 
+// killPrimary kills the primary at a moment when its standby may take over. On a busy machine a
+// pairing can end at any time, so an earlier result of paired does not ensure that.
+func (p *pairLab) killPrimary() (primary, standby string) {
+	p.Helper()
+	for {
+		for primary, standby := range partner {
+			if p.role(primary) != "primary" {
+				continue
+			}
+			p.signal(primary, syscall.SIGSTOP)
+			if n := p.pairing(primary); p.role(standby) == "standby" && p.pairing(standby) == n && p.granted() < n {
+				p.kill(primary)
+				return primary, standby
+			}
+			p.signal(primary, syscall.SIGCONT)
+		}
+		p.paired()
+	}
+}
+
 // missing waits until status and doctor name a host as the reason why a failover would not work.
 func (p *pairLab) missing(host string) {
 	p.Helper()
@@ -159,12 +179,13 @@ func (p *pairLab) missing(host string) {
 // note submits a job that stays in the queue, to mark what was acknowledged.
 func (p *pairLab) note(id string) { p.Helper(); p.until("entropy submit --id %s --hold -- true", id) }
 
-// has checks that jobs are known.
+// has checks that jobs are known. The first answer about each one counts. A plane that has
+// answered once may not answer again, because a failover can be under way.
 func (p *pairLab) has(ids ...string) {
 	p.Helper()
-	p.until("entropy jobs")
+	const unreachable = 6 // the exit code
 	for _, id := range ids {
-		if out, err := p.try("entropy job %s", id); err != nil {
+		if out := p.until(`entropy job %s; code=$?; echo "exit code $code"; test $code != %d`, id, unreachable); !strings.HasSuffix(out, "exit code 0\n") {
 			p.Fatalf("the acknowledged job %s is lost: %s", id, out)
 		}
 	}

@@ -64,9 +64,21 @@ func (p *pairLab) remount(name string) {
 	p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.Dir, name, diskOptions)
 }
 
-// records returns the files in which the planes and the witness record their decisions.
+// records returns the decisions of the planes and the witness. The rest of the witness's file changes with the load.
 func (p *pairLab) records() string {
-	return p.Read("a/pair.json") + p.Read("b/pair.json") + p.Read("w1/witness.json")
+	return p.Read("a/pair.json") + p.Read("b/pair.json") + fmt.Sprint(p.granted())
+}
+
+// granted returns the last pairing after which the witness w1 has let a plane go on alone.
+func (p *pairLab) granted() (pairing int) {
+	var r struct {
+		Grants map[string]struct{ Pairing int }
+	}
+	json.Unmarshal([]byte(p.Read("w1/witness.json")), &r)
+	for _, g := range r.Grants {
+		pairing = max(pairing, g.Pairing)
+	}
+	return pairing
 }
 
 // pairing returns the number of the last pairing that a plane has recorded.
@@ -109,17 +121,16 @@ func unflushedDataLost(t *testing.T) {
 	finish := p.load([]stormPiece{stormWork[0], stormWork[4], stormWork[5], stormWork[9]})
 	poll := time.NewTicker(200 * time.Microsecond)
 	defer poll.Stop()
-	for round, changes := range []int{2, 0, 1, 3, 4, 5, 0, 1, 2, 3, 4, 5}[:testenv.Count(2, 12)] {
-		primary, standby := p.paired()
+	for round, changes := range []int{1, 0, 2, 3, 4, 5, 0, 1, 2, 3, 4, 5}[:testenv.Count(3, 12)] {
+		other, victim := p.paired()
 		id := fmt.Sprint("before", round)
 		p.note(id)
-		victim, other, seen, returned := primary, standby, p.records(), false
-		if round >= 6 {
-			victim, other = standby, primary
-		}
-		if changes > 0 {
+		if changes > 0 && round < 6 {
+			victim, other = p.killPrimary()
+		} else if changes > 0 {
 			p.kill(victim)
 		}
+		seen, returned := p.records(), false
 		for limit := await.Context(t, 90*time.Second); changes > 0; {
 			if <-poll.C; limit.Err() != nil {
 				t.Fatalf("round %d: the records no longer change: %s", round, seen)
@@ -144,4 +155,27 @@ func unflushedDataLost(t *testing.T) {
 	}
 	finish()
 	p.outputSurvives()
+}
+
+// All hosts stop after the witness has granted a takeover, and before the standby has recorded it.
+// The old primary serves again until the witness returns. The late failover then loses nothing.
+func lateGrant(t *testing.T) {
+	p := newPairLab(t, true, "")
+	p.note("before")
+	primary, standby := p.killPrimary()
+	p.signal("w1", unix.SIGSTOP)
+	host, pairing := p.hosts[standby].As(0), p.pairing(standby)
+	host.Sh("mount --bind %s/pair.json %[1]s/pair.json", standby) // a mount point cannot be replaced
+	p.signal("w1", unix.SIGCONT)
+	await.Until(t, "the grant", func() bool { return p.granted() == pairing })
+	p.kill(standby, "w1")
+	host.Sh("umount %s/pair.json", standby)
+	p.up(primary, standby)
+	p.note("between")
+	p.up("w1")
+	await.Until(t, "the next pairing", func() bool {
+		p.has("before", "between")
+		return p.pairing(primary) > pairing
+	})
+	p.until("entropy events --type failover.completed | grep cause=")
 }
