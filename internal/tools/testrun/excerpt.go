@@ -39,3 +39,13 @@ func excerpt(output string) []string {
 	}
 	return slices.Concat(messages...)
 }
+
+// withExcerpt repeats a test's messages before its "--- FAIL" line, because a CI service may show
+// only the lines around that one.
+func withExcerpt(output string) string {
+	at, lines := strings.LastIndex(output, "\n--- FAIL: "), excerpt(output)
+	if at < 0 || len(lines) == 0 {
+		return output
+	}
+	return output[:at] + "\nThe test's own messages:\n" + strings.Join(lines, "\n") + output[at:]
+}

@@ -119,7 +119,7 @@ func (r *report) fail(name, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed, r.reasons[name] = append(r.failed, name), excerpt(output)
-	fmt.Fprint(r.out, output)
+	fmt.Fprint(r.out, withExcerpt(output))
 }
 
 // failPackage counts a failed package, unless one of its tests is already counted.

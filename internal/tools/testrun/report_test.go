@@ -11,6 +11,8 @@ import (
 const said = `{"Action":"run","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestSlow"}
 {"Action":"pass","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestSlow","Elapsed":12.5}
 {"Action":"output","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestBroken","Output":"    a_test.go:7: it broke\n"}
+{"Action":"output","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestBroken","Output":"    process.go:37: entropy wrote:\n        a log\n"}
+{"Action":"output","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestBroken","Output":"--- FAIL: TestBroken (0.50s)\n"}
 {"Action":"fail","Package":"github.com/entropy-fabric/entropy/fabric","Test":"TestBroken","Elapsed":0.5}
 {"Action":"output","Package":"github.com/entropy-fabric/entropy","Test":"TestDisk","Output":"=== RUN   TestDisk\n"}
 {"Action":"output","Package":"github.com/entropy-fabric/entropy","Test":"TestDisk","Output":"    b_test.go:9: mounting needs root: say so\n"}
@@ -29,6 +31,11 @@ func TestReport(t *testing.T) {
 		t.Error("a failed test reads as success")
 	}
 	const want = `    a_test.go:7: it broke
+    process.go:37: entropy wrote:
+        a log
+The test's own messages:
+  a_test.go:7: it broke
+--- FAIL: TestBroken (0.50s)
 
 Slowest tests:
    12.5 s  fabric TestSlow
