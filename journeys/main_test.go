@@ -58,7 +58,8 @@ func runOnStage() error {
 	system.CloseOnExec() // an earlier release would pass on what the tests have inherited
 	tests := exec.Command(filepath.Join(dir, "journeys.test"), args...)
 	tests.Dir, tests.Stdout, tests.Stderr = dir, os.Stdout, os.Stderr
-	tests.Env = append(os.Environ(), stageVariable+"="+dir, "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
+	tests.Env = append(os.Environ(), stageVariable+"="+dir, program.Variable+"="+filepath.Join(dir, "bin", "entropy"),
+		"GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
 	if os.Geteuid() == 0 {
 		tests.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		if err := errors.Join(os.Chown(dir, nobody, nobody), os.Chown(filepath.Join(dir, "bin"), nobody, nobody)); err != nil {
