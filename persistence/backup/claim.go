@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/datadir"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -92,17 +94,22 @@ func (s *storage) claim(ctx context.Context, cluster string, conf *Config) (stri
 func (c *Config) checkPaths() (warnings []string, err error) {
 	local := !strings.Contains(c.Place, "://") && c.Place != ""
 	switch {
-	case local && inside(c.Place, c.Dir):
+	case local && c.contains(c.Place):
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", c.Place).
 			WithHint("choose a destination on another disk or machine")
 	case c.KeyFile == "":
 	case local && inside(c.KeyFile, c.Place):
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the backup key %s is inside the backup location, so anyone who can read the backups can decrypt them",
 			c.KeyFile).WithHint("move the key elsewhere")
-	case inside(c.KeyFile, c.Dir):
+	case c.contains(c.KeyFile):
 		warnings = append(warnings, "the backup key "+c.KeyFile+" is inside the data directory and would be lost with it; keep a copy on another machine")
 	}
 	return warnings, nil
+}
+
+// contains reports whether a path is in the data directory, or in one of its linked folders.
+func (c *Config) contains(path string) bool {
+	return inside(path, c.Dir) || slices.ContainsFunc(datadir.Folders, func(rel string) bool { return inside(path, filepath.Join(c.Dir, rel)) })
 }
 
 // inside reports whether path is dir or lies below it.

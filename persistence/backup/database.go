@@ -103,7 +103,7 @@ func (d *database) look(path string) error {
 		size = d.after.size
 	}
 	d.size = size
-	d.wal, err = os.Open(path + "-wal")
+	d.wal, err = os.Open(sidecar(path, "-wal"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -114,6 +114,14 @@ func (d *database) look(path string) error {
 		}
 	}
 	return err
+}
+
+// sidecar returns the path of a database's -wal or -shm file. SQLite keeps them beside the target of a symbolic link.
+func sidecar(path, suffix string) string {
+	if _, err := os.Readlink(path); err == nil {
+		path = resolve(path)
+	}
+	return path + suffix
 }
 
 // begunAnew reports whether the log is not the one that was scanned.
@@ -225,7 +233,7 @@ func (d *database) read(p []byte, off int64) error {
 // moved reports whether anything may have been committed since.
 func (d *database) moved(path string) bool {
 	if d.wal == nil {
-		_, err := os.Stat(path + "-wal")
+		_, err := os.Stat(sidecar(path, "-wal"))
 		return err == nil
 	}
 	if anew, err := d.begunAnew(); err != nil || anew {

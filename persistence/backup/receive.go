@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/datadir"
 )
 
 // Receive keeps a copy of a data directory up to date with what is read from r, until it
@@ -111,11 +112,11 @@ func readRecord(in *bufio.Reader) (r record, err error) {
 }
 
 func (s *Receiver) removeUnfinished() error {
-	return filepath.WalkDir(s.Dir+string(filepath.Separator), func(name string, e fs.DirEntry, err error) error {
-		if err == nil && e.Type().IsRegular() && unfinished(name) {
-			return os.Remove(name)
+	return datadir.Walk(s.Dir, func(rel string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() && unfinished(rel) {
+			return os.Remove(filepath.Join(s.Dir, rel))
 		}
-		return nil // a directory that cannot be read, such as lost+found, has none
+		return nil // a directory that cannot be read has none
 	})
 }
 
@@ -222,10 +223,17 @@ func (s *Receiver) publish(temps map[string]string, others []string) error {
 	return s.sync(slices.Collect(maps.Keys(dirs)))
 }
 
-// sync flushes a few files at the same time, or the whole file system if they are many.
+// sync flushes a few files at the same time, or whole file systems if they are many.
 func (s *Receiver) sync(paths []string) error {
 	if len(paths) > 64 {
-		return directory(s.Dir).settle(context.Background())
+		err := directory(s.Dir).settle(context.Background())
+		for _, rel := range datadir.Folders {
+			folder := filepath.Join(s.Dir, rel)
+			if _, missing := os.Stat(folder); missing == nil && !sameDisk(folder, filepath.Dir(folder)) {
+				err = cmp.Or(err, directory(folder).settle(context.Background()))
+			}
+		}
+		return err
 	}
 	errs := make([]error, len(paths))
 	var all sync.WaitGroup

@@ -47,10 +47,7 @@ func (s *Ship) look() error {
 	}
 	if s.watcher == nil {
 		began := time.Now()
-		if _, err := os.Readlink(filepath.Join(s.Dir, "store")); err == nil {
-			return errors.New("store is a symbolic link, which cannot be replicated without inotify; raise fs.inotify.max_user_watches")
-		}
-		files, err := (&Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}).otherFiles()
+		files, _, err := (&Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}).otherFiles()
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -316,42 +315,10 @@ func (w *taking) store() error {
 
 // otherFiles has the checkpoints as of the journal's snapshot in place of the current ones.
 func (w *taking) otherFiles() ([]string, error) {
-	files, err := w.conf.otherFiles()
+	files, links, err := w.conf.otherFiles()
+	for _, rel := range links {
+		w.result.Warnings = append(w.result.Warnings, "the symbolic link "+rel+" in the data directory was not followed, so the backup lacks its target")
+	}
 	files = slices.DeleteFunc(files, func(rel string) bool { return below(rel, checkpointFolder) })
 	return append(slices.Sorted(maps.Keys(w.scratch.pinned)), files...), err
-}
-
-// isMain reports whether a file is the journal, or a database beside it.
-func (c *Config) isMain(rel string) bool {
-	return rel == c.Journal || filepath.Dir(rel) == "." && strings.HasSuffix(rel, ".db")
-}
-
-// mainFiles returns the databases beside the journal, and then the journal.
-func (c *Config) mainFiles() (files []string, err error) {
-	entries, err := os.ReadDir(c.Dir)
-	for _, e := range entries {
-		if rel := e.Name(); e.Type().IsRegular() && c.isMain(rel) && rel != c.Journal && !slices.Contains(c.Without, rel) {
-			files = append(files, rel)
-		}
-	}
-	return append(files, c.Journal), err
-}
-
-// otherFiles returns the other files of the directory, which may be a symbolic link.
-func (c *Config) otherFiles() (files []string, err error) {
-	err = fs.WalkDir(os.DirFS(c.Dir), ".", func(rel string, e fs.DirEntry, err error) error {
-		switch {
-		case errors.Is(err, fs.ErrNotExist) && rel != ".": // it has gone meanwhile
-		case err != nil:
-			return unreadable(err)
-		case slices.Contains(c.Without, rel), strings.HasPrefix(rel, scratchPrefix):
-			if e.IsDir() {
-				return fs.SkipDir
-			}
-		case e.Type().IsRegular() && !c.isMain(rel) && !isSidecar(rel):
-			files = append(files, rel)
-		}
-		return nil
-	})
-	return files, err
 }

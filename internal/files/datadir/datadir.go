@@ -1,12 +1,18 @@
-// Package datadir lists a control plane's data directory, whose store may be a symbolic link to another disk.
+// Package datadir lists a control plane's data directory, whose folders may be symbolic links to other disks.
 package datadir
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 )
 
-// Walk is [fs.WalkDir] with paths relative to dir. It follows the store's link, and skips lost+found.
+// Folders are those that may be links. Other links may lead to files that are not Entropy's.
+var Folders = []string{"store", "store/blob", "store/checkpoint", "store/log", "archive", "secrets"}
+
+// Walk is [fs.WalkDir] with paths relative to dir. It follows the links of [Folders], and skips lost+found.
+// The error for a broken link is not [fs.ErrNotExist], which callers take for a file that was just removed.
 func Walk(dir string, visit fs.WalkDirFunc) error {
 	var each fs.WalkDirFunc
 	each = func(rel string, e fs.DirEntry, err error) error {
@@ -14,7 +20,10 @@ func Walk(dir string, visit fs.WalkDirFunc) error {
 		case err != nil:
 		case e.IsDir() && e.Name() == "lost+found":
 			return fs.SkipDir
-		case rel == "store" && e.Type() == fs.ModeSymlink:
+		case e.Type() == fs.ModeSymlink && slices.Contains(Folders, rel):
+			if _, err := fs.Stat(os.DirFS(dir), rel); err != nil {
+				return visit(rel, e, fmt.Errorf("%s is a broken symbolic link: %s", rel, err.Error()))
+			}
 			return fs.WalkDir(os.DirFS(dir), rel, each)
 		}
 		return visit(rel, e, err)
