@@ -50,7 +50,8 @@ type Receiver struct {
 	anew          map[string]string // likewise databases, which get it with the commit
 	grown         map[string]record // files that were appended to
 	gone          []string
-	waiting       int64 // bytes of whole files
+	databases     map[string]bool // see standbyDatabases; nil before the first commit
+	waiting       int64           // bytes of whole files
 }
 
 // From reads records until r or ctx ends.
@@ -274,6 +275,11 @@ func (s *Receiver) commit(ctx context.Context, c Commit) error {
 			return err
 		}
 	}
+	if s.databases == nil || replaced {
+		if err := s.noteDatabases(); err != nil {
+			return err
+		}
+	}
 	if err := s.deleteGone(); err != nil {
 		return err
 	}
@@ -315,6 +321,17 @@ func (s *Receiver) apply(c Commit) error {
 		return err
 	}
 	return s.log.reset()
+}
+
+// noteDatabases lists the databases as of this commit, including any that were lost during the stream.
+func (s *Receiver) noteDatabases() error {
+	if s.databases == nil {
+		s.databases = make(map[string]bool)
+		for rel := range s.Pages {
+			s.databases[rel] = true
+		}
+	}
+	return listDatabases(s.Dir, s.databases, s.gone)
 }
 
 func (s *Receiver) deleteGone() error {

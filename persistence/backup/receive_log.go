@@ -92,7 +92,7 @@ func Recover(dir string) (*State, error) {
 }
 
 // redo writes the log's committed pages into the databases, and returns the last commit; nil
-// if there is none. Doing so twice does no harm.
+// if there is none. Doing so twice does no harm. It skips a lost database, so that the standby can get it again.
 func redo(dir string) (last *Commit, err error) {
 	log, err := os.Open(filepath.Join(dir, standbyLog))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -107,7 +107,7 @@ func redo(dir string) (last *Commit, err error) {
 		return nil, err
 	}
 	for name, db := range pages {
-		if err := db.writeTo(filepath.Join(dir, filepath.FromSlash(name)), log); err != nil && !errors.Is(err, fs.ErrNotExist) { // a lost one is sent again
+		if err := db.writeTo(filepath.Join(dir, filepath.FromSlash(name)), log); err != nil && !errors.Is(err, fs.ErrNotExist) { // see standbyDatabases
 			return nil, err
 		}
 	}

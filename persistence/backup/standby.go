@@ -34,7 +34,7 @@ type State struct {
 // Check says why the standby in a directory cannot take over; nil when it can.
 func (s *State) Check(dir string) error {
 	if s.Whole {
-		return nil
+		return checkDatabases(dir)
 	}
 	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never completed a full copy", dir).
 		WithHint("let entropy standby run until it reports its position, or restore a backup")
@@ -114,6 +114,9 @@ func Demote(ctx context.Context, dir, position string) error {
 	}); err != nil {
 		return err
 	}
+	if err := listDatabases(dir, make(map[string]bool), nil); err != nil {
+		return err
+	}
 	return writeState(dir, State{Whole: position != "", Commit: Commit{Position: position}})
 }
 
@@ -136,7 +139,7 @@ func Settle(dir string) (*State, error) {
 	if state, err = Recover(dir); err != nil {
 		return nil, fmt.Errorf("write the last changes of the standby: %w", err)
 	}
-	for _, name := range []string{standbyLog, StandbyFile} {
+	for _, name := range []string{standbyDatabases, standbyLog, StandbyFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}

@@ -71,7 +71,9 @@ func (p *Plane) inspect(ctx context.Context) (*string, error) {
 		p.update(func() { p.history = failover.History{} })
 		return new(""), nil
 	}
-	switch err := p.readHistory(ctx); {
+	incomplete := state.Check(p.cfg.Dir)
+	p.update(func() { p.broken = p.broken || incomplete != nil }) // before a known history lets it claim
+	switch err := cmp.Or(p.readHistory(ctx), incomplete); {
 	case ctx.Err() != nil:
 	case err != nil: // following repairs it
 		p.fail(err)
