@@ -1,0 +1,127 @@
+package planner_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+)
+
+var oneCPU = entropy.JobSpec{Resources: entropy.Resources{"cpu": entropy.Unit}}
+
+func twoCPUs(id entropy.WorkerID) *entropy.Worker {
+	return &entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 4, Resources: entropy.Resources{"cpu": 2 * entropy.Unit}}
+}
+
+// provenYard has a worker a with room for two jobs, which has just succeeded at four.
+func provenYard(t *testing.T, queued int, took time.Duration) *yard {
+	y := newYard(t)
+	y.SetWorker(twoCPUs("a"))
+	y.SetGrants("a", true)
+	y.submit(4+queued, oneCPU)
+	for range 2 {
+		for _, c := range y.serve("a") {
+			if y.end(c.ID, entropy.OutcomeSucceeded, took); c.Grant.Slots > 0 {
+				t.Fatalf("%s was granted before four successes", c.ID)
+			}
+		}
+	}
+	return y
+}
+
+// serve answers a claim.
+func (y *yard) serve(w entropy.WorkerID) []planner.Choice {
+	all := append(y.Pick(w, 4, y.now), y.Grant(w, 1000, y.now)...)
+	for _, c := range all {
+		y.do(y.jobs[c.ID], entropy.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: w, TTL: time.Minute, Resources: c.Resources, Grant: c.Grant})
+	}
+	return all
+}
+
+func (y *yard) end(id entropy.JobID, outcome entropy.Outcome, took time.Duration) {
+	l := y.jobs[id].Lease
+	y.do(y.jobs[id], entropy.Complete{WorkerID: l.WorkerID,
+		Completion: entropy.Completion{AssignmentID: l.AssignmentID, Outcome: outcome, Usage: &entropy.Usage{Wall: entropy.Duration(took)}}})
+}
+
+func TestGrantsGrowWithSuccesses(t *testing.T) {
+	for took, want := range map[time.Duration][]int{time.Millisecond: {10, 30, 90}, 250 * time.Millisecond: {6, 6, 6}, 2 * time.Second: {2, 2, 2}} {
+		y := provenYard(t, 200, took)
+		for _, n := range want {
+			got := y.serve("a")
+			if len(got) != n || n > 2 && got[n-1].Grant.Slots != 2 || len(y.Earmark("a", 1, nil, y.now)) > 0 {
+				t.Fatalf("jobs of %s: got %v, want %d that share two CPUs", took, got, n)
+			}
+			for _, c := range got {
+				y.end(c.ID, entropy.OutcomeSucceeded, took)
+			}
+		}
+		for range 2 {
+			for _, c := range y.serve("a") {
+				y.end(c.ID, entropy.OutcomeFailed, took)
+			}
+		}
+		if y.submit(9, oneCPU); y.serve("a")[0].Grant.Slots > 0 {
+			t.Errorf("jobs of %s: a failing worker gets grants", took)
+		}
+	}
+}
+
+func TestGrantsKeepTheirRoom(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		y := provenYard(t, 6, time.Millisecond)
+		grants := y.serve("a")
+		if restart {
+			y.Planner = planner.New(new(entropy.Policy), y.now)
+			y.SetWorker(twoCPUs("a"))
+			for _, id := range slices.Backward(slices.Sorted(maps.Keys(y.jobs))) {
+				y.Sync(y.jobs[id], y.now)
+			}
+		}
+		y.submit(2, entropy.JobSpec{Resources: oneCPU.Resources, Retry: entropy.RetryPolicy{NoRetry: true}})
+		for n, i := range []int{3, 0, 5, 1, 4, 2} {
+			y.end(grants[i].ID, entropy.OutcomeSucceeded, time.Millisecond)
+			y.gets("a", n >= 4, "after the end of "+string(grants[i].ID))
+		}
+	}
+}
+
+func TestNoGrantsWaitNearALimit(t *testing.T) {
+	y := newYard(t, "a")
+	y.SetPolicy(&entropy.Policy{Queues: map[string]entropy.QueuePolicy{entropy.DefaultQueue: {MaxRunning: 3}}}, y.now)
+	y.SetGrants("a", true)
+	y.submit(50, entropy.JobSpec{})
+	for y.Len() > 0 {
+		got := y.serve("a")
+		if len(got) == 0 || len(got) > 3 {
+			t.Fatalf("got %v at a limit of 3", got)
+		}
+		for _, c := range got {
+			y.end(c.ID, entropy.OutcomeSucceeded, time.Millisecond)
+		}
+	}
+}
+
+func TestGrantsAreRecalled(t *testing.T) {
+	for name, happen := range map[string]func(*yard){
+		"":              func(y *yard) { y.submit(1, entropy.JobSpec{Priority: -1}) },
+		"canceled":      func(y *yard) { y.do(y.jobs["j008"], entropy.Cancel{}) },
+		"held":          func(y *yard) { y.do(y.jobs["j008"], entropy.Hold{}) },
+		"reprioritized": func(y *yard) { y.do(y.jobs["j008"], entropy.Reprioritize{Priority: 1}) },
+		"urgent job":    func(y *yard) { y.submit(1, entropy.JobSpec{Priority: 1}) },
+		"other tenant":  func(y *yard) { y.submit(1, entropy.JobSpec{Tenant: "other"}) },
+		"idle worker":   func(y *yard) { y.SetWorker(twoCPUs("b")) },
+		"policy":        func(y *yard) { y.SetPolicy(new(entropy.Policy), y.now) },
+		"drained":       func(y *yard) { y.SetWorker(&entropy.Worker{ID: "a", Draining: true}) },
+	} {
+		y := provenYard(t, 6, time.Millisecond)
+		y.serve("a")
+		happen(y)
+		if got := y.Recalls(slices.Values([]entropy.WorkerID{"a", "b"})); slices.Contains(got, "a") != (name != "") {
+			t.Errorf("%q: recalled from %v", name, got)
+		}
+	}
+}

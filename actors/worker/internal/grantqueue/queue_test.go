@@ -1,0 +1,105 @@
+package grantqueue
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+)
+
+// lab is a queue whose jobs are letters.
+type lab struct {
+	*Queue[string]
+	clock             time.Duration
+	started, returned string
+	err               error
+}
+
+// newLab runs a and b, while c to h wait.
+func newLab() *lab {
+	l := new(lab)
+	l.Queue = New(func() time.Duration { return l.clock }, func(jobs []string) error {
+		if l.err == nil {
+			l.started += strings.Join(jobs, "")
+		}
+		return l.err
+	})
+	l.grant("abcdefgh", entropy.Grant{Pool: 1, Slots: 2})
+	return l
+}
+
+func (l *lab) grant(jobs string, g entropy.Grant) {
+	var o Order[string]
+	for _, j := range jobs {
+		o.Items = append(o.Items, Item[string]{entropy.AssignmentID(j), g, 4 * time.Second, string(j)})
+	}
+	l.update(o)
+}
+
+func (l *lab) update(o Order[string]) {
+	for _, id := range l.Update(o).Returned {
+		l.returned += string(id)
+	}
+}
+
+// end ends jobs: those in upper case fail.
+func (l *lab) end(jobs string) {
+	for _, j := range jobs {
+		c := entropy.Completion{AssignmentID: entropy.AssignmentID(strings.ToLower(string(j))), Outcome: entropy.OutcomeSucceeded}
+		if j < 'a' {
+			c.Outcome = entropy.OutcomeFailed
+		}
+		l.clock += time.Millisecond
+		l.Done(spool.Exit{Completion: c})
+	}
+}
+
+func TestGrantsAreReturned(t *testing.T) {
+	for name, c := range map[string]struct {
+		happen            func(*lab)
+		started, returned string
+	}{
+		"in turn":       {func(l *lab) { l.end("bxc") }, "abcd", ""},
+		"more slots":    {func(l *lab) { l.grant("i", entropy.Grant{Pool: 1, Slots: 3}) }, "abc", ""},
+		"fewer slots":   {func(l *lab) { l.end("abcdefg"); l.grant("i", entropy.Grant{Pool: 1, Slots: 1}) }, "abcdefgh", ""},
+		"another pool":  {func(l *lab) { l.grant("ij", entropy.Grant{Pool: 2, Slots: 1}) }, "abi", ""},
+		"some failures": {func(l *lab) { l.end("ABcDE") }, "abcdefg", ""},
+		"all fail":      {func(l *lab) { l.end("ABC"); l.grant("i", entropy.Grant{Pool: 1, Slots: 2}) }, "abcd", "efghi"},
+		"recall":        {func(l *lab) { l.update(Order[string]{Recall: true}); l.end("a") }, "ab", "cdefgh"},
+		"too late":      {func(l *lab) { l.clock = 4 * time.Second; l.end("a") }, "ab", "cdefgh"},
+		"long jobs":     {func(l *lab) { l.end("ab"); l.clock += 2 * minStall }, "abcd", "efgh"},
+		"full disk":     {func(l *lab) { l.err = errors.New("full"); l.end("a") }, "ab", "cdefgh"},
+	} {
+		l := newLab()
+		c.happen(l)
+		if l.update(Order[string]{}); l.started != c.started || l.returned != c.returned {
+			t.Errorf("%s: started %q and returned %q, want %q and %q", name, l.started, l.returned, c.started, c.returned)
+		}
+	}
+}
+
+func TestStartsAreReportedOnce(t *testing.T) {
+	l := newLab()
+	l.end("a")
+	l.clock = ReportInterval
+	first, second := l.Update(Order[string]{}), l.Update(Order[string]{})
+	if _, ok := first.Started["b"]; !ok || len(first.Started) != 1 || len(second.Started) != 0 {
+		t.Errorf("reported %v, then %v; want only b", first, second)
+	}
+}
+
+func TestResultsGatherWhileGrantsWait(t *testing.T) {
+	for ended, want := range map[string]time.Duration{"ab": maxResultDelay, "abc": 0, "x": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := newLab(), time.Now()
+			go func() { synctest.Wait(); l.end(ended) }()
+			if l.Gather(t.Context()); time.Since(began) != want {
+				t.Errorf("after %s: gathered for %s, want %s", ended, time.Since(began), want)
+			}
+		})
+	}
+}
