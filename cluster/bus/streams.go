@@ -96,7 +96,7 @@ func sourceSubjects(sources []string) []string {
 
 // factWindow is short, as remembering IDs costs memory at the rate of a rebuild: the
 // sink keeps duplicates out by the stream's last sequence.
-const factWindow = 5 * time.Second
+const factWindow = 250 * time.Millisecond
 
 // The API levels of servers that the bus makes use of.
 const (
@@ -110,7 +110,7 @@ func (b *Bus) streamConfig(s stream) jetstream.StreamConfig {
 		MaxAge: s.age, MaxBytes: b.room.Load() / 100 * s.share, MaxMsgSize: -1, Discard: s.full, Duplicates: s.window,
 		AllowDirect: s.open, Metadata: map[string]string{},
 	}
-	if s.facts { // they say much the same; a block is compressed once it is full
+	if s.facts && s.name != StreamEvents { // compressing every job's events costs too much CPU time
 		c.Compression = jetstream.S2Compression
 	}
 	if s.work {
