@@ -135,23 +135,22 @@ func (b *Bus) batches(subject string) bool {
 // call, and gets its reason then.
 func (b *Bus) publishEach(ctx context.Context, messages []Message, after *uint64) error {
 	var futures []jetstream.PubAckFuture
-	msg := b.natsMsg(Message{})
-	for i := range messages {
-		b.fill(msg, &messages[i])
-		if after != nil {
-			msg.Header.Set(headerExpectSeq, strconv.FormatUint(*after+uint64(i), 10))
-		}
-		if after != nil && i > 0 && i < len(messages)-1 {
-			if err := b.nc.PublishMsg(msg); err != nil {
+	for i := 0; i < len(messages); i++ {
+		if end := len(messages) - 1; after != nil && i == 1 {
+			if err := b.publishUnanswered(ctx, messages[1:end], *after+1); err != nil {
 				return err
 			}
-			continue
+			i = end
+		}
+		msg := b.natsMsg(messages[i])
+		if after != nil {
+			msg.Header.Set(headerExpectSeq, strconv.FormatUint(*after+uint64(i), 10))
 		}
 		f, err := b.js.PublishMsgAsync(msg, jetstream.WithStallWait(stallWait), jetstream.WithRetryAttempts(0))
 		if err != nil {
 			return err
 		}
-		futures, msg = append(futures, f), b.natsMsg(Message{}) // the future keeps its message
+		futures = append(futures, f)
 	}
 	var last uint64
 	for _, f := range futures {
@@ -169,6 +168,21 @@ func (b *Bus) publishEach(ctx context.Context, messages []Message, after *uint64
 	}
 	if after != nil {
 		*after = last
+	}
+	return nil
+}
+
+// publishUnanswered sends messages that follow the stream's sequence after, and asks for no answers.
+func (b *Bus) publishUnanswered(ctx context.Context, messages []Message, after uint64) error {
+	if pipe := b.pipeFor(messages); pipe != nil {
+		return b.writeFacts(ctx, pipe, messages, after)
+	}
+	msg := b.natsMsg(Message{})
+	for i := range messages {
+		b.fill(msg, &messages[i]).Header.Set(headerExpectSeq, strconv.FormatUint(after+uint64(i), 10))
+		if err := b.nc.PublishMsg(msg); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ import (
 type embedded struct {
 	cfg  *Config
 	auth *authenticator
+	pipe atomic.Value // the net.Conn that the control plane's client got last
 
 	starting atomic.Bool  // the first start is postponed or under way: nobody is to wait for mu
 	reserved net.Listener // keeps its address until that start begins
@@ -128,7 +129,11 @@ func (e *embedded) InProcessConn() (net.Conn, error) {
 	if s == nil {
 		return nil, errors.New("the embedded bus is not running")
 	}
-	return s.InProcessConn()
+	pipe, err := s.InProcessConn()
+	if err == nil {
+		e.pipe.Store(pipe)
+	}
+	return pipe, err
 }
 
 // health says why the server is of no use as it is: a stream is frozen as it could

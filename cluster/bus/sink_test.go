@@ -375,3 +375,36 @@ func TestRefusalInTheMiddle(t *testing.T) {
 	must(t, s.Deliver(t.Context(), facts(1, 10)))
 	wantInOrder(t, b, 10)
 }
+
+// Facts that are written as frames equal those that the client sends, also while the client is busy.
+func TestFramedFactsAreTheSame(t *testing.T) {
+	t.Parallel()
+	events := facts(1, 600)
+	for i := range events {
+		events[i].CorrelationID, events[i].Tags = "a b\r\nPUB é%", map[string]string{"k": "v"}
+	}
+	framed, plain := start(t, Config{}), start(t, Config{})
+	told := make(chan error)
+	go func() {
+		var err error
+		for i := 0; i < 200 && err == nil; i++ {
+			err = framed.Tell("other", make([]byte, 20_000))
+		}
+		told <- err
+	}()
+	must(t, errors.Join(NewSink(framed, epoch(1)).Deliver(t.Context(), events), <-told))
+	s := NewSink(plain, epoch(1))
+	for few := range slices.Chunk(events, leastFramed) {
+		must(t, s.Deliver(t.Context(), few))
+	}
+	wantInOrder(t, framed, 600)
+	want := stored(t, plain, StreamEvents)
+	for i, m := range stored(t, framed, StreamEvents) {
+		for _, h := range []map[string][]string{m.Header, want[i].Header} {
+			delete(h, "Nats-Time-Stamp")
+		}
+		if m.Subject != want[i].Subject || !bytes.Equal(m.Data, want[i].Data) || fmt.Sprint(m.Header) != fmt.Sprint(want[i].Header) {
+			t.Fatalf("got %v\nwant %v", m.Header, want[i].Header)
+		}
+	}
+}

@@ -94,6 +94,18 @@ func AddHeaders(h map[string][]string, e *entropy.Event) {
 	h[contentType] = values[len(attributes):]
 }
 
+// AppendHeaders appends the [Headers] of e to b, as lines of "name: value" that end with CRLF.
+func AppendHeaders(b []byte, e *entropy.Event) []byte {
+	attributes := list(e)
+	attributes[len(attributes)-1].value = envelopeSchema
+	for i := range attributes {
+		if value := attributes[i].value; value != "" {
+			b = append(append(append(append(b, headerNames[i]...), ": "...), escapeHeader(value)...), "\r\n"...)
+		}
+	}
+	return append(b, contentType+": application/json\r\n"...)
+}
+
 // headerNames are the headers of the attributes, in the order of list.
 var headerNames = func() (names []string) {
 	for _, x := range list(new(entropy.Event)) {
@@ -102,12 +114,19 @@ var headerNames = func() (names []string) {
 	return names
 }()
 
+// plainInHeader has the bytes that need no escape.
+var plainInHeader = func() (is [256]bool) {
+	for c := '!'; c <= '~'; c++ {
+		is[c] = c != '"' && c != '%'
+	}
+	return is
+}()
+
 // escapeHeader writes a value as the HTTP binding does: what is not printable ASCII,
 // and '"' and '%', in percent-encoded UTF-8.
 func escapeHeader(s string) string {
-	plain := func(c byte) bool { return c > ' ' && c <= '~' && c != '"' && c != '%' }
 	n := 0
-	for n < len(s) && plain(s[n]) {
+	for n < len(s) && plainInHeader[s[n]] {
 		n++
 	}
 	if n == len(s) {
@@ -116,7 +135,7 @@ func escapeHeader(s string) string {
 	const digits = "0123456789ABCDEF"
 	b := append(make([]byte, 0, len(s)+16), s[:n]...)
 	for ; n < len(s); n++ {
-		if c := s[n]; plain(c) {
+		if c := s[n]; plainInHeader[c] {
 			b = append(b, c)
 		} else {
 			b = append(b, '%', digits[c>>4], digits[c&15])

@@ -37,8 +37,7 @@ func KeepOnly(attrs json.RawMessage, names []string) json.RawMessage {
 // it is left as it is, byte for byte.
 func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMessage) json.RawMessage {
 	name, rest, deeper := strings.Cut(path, ".")
-	leaf := path[strings.LastIndexByte(path, '.')+1:]
-	if !bytes.Contains(attrs, []byte(`"`+leaf+`"`)) && !bytes.Contains(attrs, []byte(`\u`)) {
+	if !mayHave(attrs, path[strings.LastIndexByte(path, '.')+1:]) {
 		return attrs
 	}
 	change := f
@@ -60,6 +59,21 @@ func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMe
 		delete(fields, name)
 	}
 	return encode(fields)
+}
+
+// mayHave reports whether a JSON text may have a member of this name. It does not search for the
+// opening quote, because a search stops at every occurrence of its first byte.
+func mayHave(text []byte, name string) bool {
+	for at := 0; ; {
+		i := bytes.Index(text[at:], []byte(name))
+		if i < 0 || at == len(text) {
+			return bytes.Contains(text, []byte(`\u`))
+		}
+		if at += i; at > 0 && text[at-1] == '"' && bytes.HasPrefix(text[at+len(name):], []byte(`"`)) {
+			return true
+		}
+		at++
+	}
 }
 
 // editPlain is edit for one member of an object that skim reads. Every submission of a job passes here.
