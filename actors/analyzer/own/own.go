@@ -22,6 +22,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // The kinds of the entities that are observed and are not the journal's.
@@ -136,7 +137,7 @@ var unordered = map[string]bool{
 }
 
 func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
-	attrs, ok := readJobAttrs(e.Attrs)
+	attrs, ok := skim.Job(e.Attrs)
 	if !ok {
 		return all
 	}
@@ -211,7 +212,7 @@ var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: tr
 	entropy.ActionSucceededType: true, entropy.ActionFailedType: true, entropy.ActionCanceledType: true}
 
 // learn keeps what an event says of its job.
-func (j *job) learn(attrs *jobAttrs, last *names) {
+func (j *job) learn(attrs *skim.JobAttrs, last *names) {
 	if s := attrs.Spec; s != nil {
 		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entityLike(&last.queue, Queue, cmp.Or(s.Queue, "default"))
 		if j.name != "" {
@@ -227,7 +228,7 @@ func (j *job) learn(attrs *jobAttrs, last *names) {
 }
 
 // happened moves a job on and appends what its event says of others.
-func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobAttrs, id string) []analyzer.Observation {
+func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *skim.JobAttrs, id string) []analyzer.Observation {
 	one := func(entity, step string, from time.Time) {
 		if !from.IsZero() {
 			all = append(all, analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // In a long run of short jobs, the steps of one more teach nothing. Such a job is deferred: only
@@ -16,7 +17,7 @@ import (
 const shortRun = 500
 
 // routine reports whether an event is what a short job does next.
-func (j *job) routine(e *entropy.Event, attrs *jobAttrs) bool {
+func (j *job) routine(e *entropy.Event, attrs *skim.JobAttrs) bool {
 	switch e.Type {
 	case entropy.JobSubmitted, entropy.JobAssigned:
 		return true
@@ -32,7 +33,7 @@ func (j *job) routine(e *entropy.Event, attrs *jobAttrs) bool {
 
 // followRun decides whether a job is deferred, before its event is applied. It appends the
 // earlier steps of one that no longer is.
-func (m *Mapper) followRun(all []analyzer.Observation, j *job, e *entropy.Event, attrs *jobAttrs) []analyzer.Observation {
+func (m *Mapper) followRun(all []analyzer.Observation, j *job, e *entropy.Event, attrs *skim.JobAttrs) []analyzer.Observation {
 	switch {
 	case j.name == "":
 	case !j.routine(e, attrs):

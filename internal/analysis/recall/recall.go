@@ -166,7 +166,10 @@ func (s *Summary) keep(e *Entry) {
 		return
 	}
 	if s.series[e.Series] = append(s.series[e.Series], it); e.Series.Kind == Jobs {
-		s.jobs[e.Case] = nil
+		s.jobs[e.Case] = make([]item, 0, JobEvents-1)
+		if most := s.limits.Most/JobEvents + 1; len(s.series[e.Series]) > most+most/4 { // trim would drop them, but much later
+			s.cut(e.Series, most)
+		}
 	}
 }
 

@@ -35,7 +35,7 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 		spec, _ := json.Marshal(specOf(e.Attrs)) // it has only strings
 		r.Attrs = pick(append([]byte(`{"spec":`), spec...), e.Attrs, keptJournal)
 	case entry.Origin == journalOrigin:
-		r.Attrs = pick([]byte("{"), e.Attrs, keptJournal)
+		r.Attrs = pick(append(make([]byte, 0, 128), '{'), e.Attrs, keptJournal)
 	default:
 		r.CorrelationID, r.IdempotencyKey, r.Attrs = e.CorrelationID, e.IdempotencyKey, pick([]byte("{"), e.Attrs, keptExternal)
 		r.Tags = make(map[string]string, len(keptTags))
@@ -45,7 +45,7 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 			}
 		}
 	}
-	b, err := json.Marshal(&r)
+	b, err := r.Encode()
 	if err != nil {
 		return json.RawMessage("{}") // an event that teaches nothing
 	}
@@ -85,13 +85,10 @@ type spec struct {
 
 // specOf names a submitted job as the analyzer does: by its name, else by what it runs.
 func specOf(attrs []byte) spec {
-	var a struct {
-		Spec struct {
-			Name, Handler, Image, Queue string
-			Command                     []string
-		}
+	a, _ := skim.Job(attrs) // a job that cannot be read has no name
+	if a.Spec == nil {
+		return spec{}
 	}
-	_ = json.Unmarshal(attrs, &a) // a job that cannot be read has no name
 	s, program := a.Spec, ""
 	if len(s.Command) > 0 {
 		program = path.Base(s.Command[0])

@@ -1,0 +1,71 @@
+package skim
+
+import (
+	"encoding/json"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// JobAttrs is what the analyzer reads of a job's event.
+type JobAttrs struct {
+	Spec         *JobSpec       `json:"spec"`
+	State        entropy.State  `json:"state"`
+	AssignmentID string         `json:"assignment_id"`
+	WorkerID     string         `json:"worker_id"`
+	Reason       entropy.Reason `json:"reason"`
+	Cause        entropy.Cause  `json:"cause"`
+	Grant        *struct{}      `json:"grant"`
+}
+
+// JobSpec is the part of a spec that names a job.
+type JobSpec struct {
+	Name, Handler, Image, Queue string
+	Command                     []string // may be left out where there is a Name
+}
+
+// Job reads the attributes of a job's event, and reports whether they are valid.
+func Job(text []byte) (a JobAttrs, ok bool) {
+	if len(text) == 0 || Object(text, a.member) {
+		return a, true
+	}
+	var decoded JobAttrs
+	err := json.Unmarshal(text, &decoded)
+	return decoded, err == nil
+}
+
+func (a *JobAttrs) member(name, value []byte) bool {
+	switch string(name) {
+	case "spec":
+		a.Spec = new(JobSpec)
+		return Object(value, a.Spec.member)
+	case "state":
+		return String(value, &a.State)
+	case "assignment_id":
+		return String(value, &a.AssignmentID)
+	case "worker_id":
+		return String(value, &a.WorkerID)
+	case "reason":
+		return String(value, &a.Reason)
+	case "cause":
+		return String(value, &a.Cause)
+	case "grant":
+		a.Grant = new(struct{})
+	}
+	return true
+}
+
+func (s *JobSpec) member(name, value []byte) bool {
+	switch string(name) {
+	case "name":
+		return String(value, &s.Name)
+	case "handler":
+		return String(value, &s.Handler)
+	case "image":
+		return String(value, &s.Image)
+	case "queue":
+		return String(value, &s.Queue)
+	case "command":
+		return s.Name != "" || json.Unmarshal(value, &s.Command) == nil
+	}
+	return true
+}
