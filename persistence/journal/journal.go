@@ -23,6 +23,7 @@ type Journal struct {
 
 	checkpoints *checkpointer
 	taps        []func([]entropy.Change)
+	changes     []entropy.Change // see inform; reused
 
 	seq      atomic.Uint64 // last durable
 	readOnly atomic.Bool
@@ -253,7 +254,7 @@ func (j *Journal) commitBatch(batch []*request) {
 
 // inform fills in the positions and calls the taps.
 func (j *Journal) inform(batch []*request) {
-	changes := make([]entropy.Change, 0, len(batch))
+	changes := j.changes[:0]
 	for _, r := range batch {
 		if r.err != nil {
 			continue
@@ -275,6 +276,8 @@ func (j *Journal) inform(batch []*request) {
 	for _, f := range j.taps {
 		f(changes)
 	}
+	clear(changes)
+	j.changes = changes
 }
 
 // release lets the callers of a batch go. Those without an error of their own get err.

@@ -46,7 +46,12 @@ func (r *Reader) Numbered(ctx context.Context, number uint64) (id entropy.JobID,
 func (r *Reader) NumericIDs(ctx context.Context, first, last uint64) (ids []uint64, err error) {
 	const sql = `WITH RECURSIVE x(n) AS (SELECT ?1 UNION ALL SELECT n + 1 FROM x WHERE n < ?2)
 		SELECT n FROM x WHERE EXISTS (SELECT 1 FROM entity WHERE name = 'job:' || n) OR EXISTS (SELECT 1 FROM entity WHERE name = 'array:' || n)`
+	const between = `SELECT length(?1) <> length(?2) OR EXISTS (SELECT 1 FROM entity WHERE name BETWEEN 'job:' || ?1 AND 'job:' || ?2)
+		OR EXISTS (SELECT 1 FROM entity WHERE name BETWEEN 'array:' || ?1 AND 'array:' || ?2)`
 	err = r.with(ctx, func(c *conn) error {
+		if some, err := c.number(ctx, between, int64(first), int64(last)); err != nil || some == 0 { // usually no ID sorts there
+			return err
+		}
 		return c.each(ctx, sql, []driver.Value{int64(first), int64(last)}, func(row []driver.Value) error {
 			ids = append(ids, uint64(num(row[0])))
 			return nil

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 )
 
@@ -47,27 +49,72 @@ var phrases1 = [...]string{
 	`","`, `":"`, `":`, `"},"`, `"}`, `"]`, `{"`, `["`, `:["`, `},{"`, `,"`,
 }
 
-// phrasesAt are the phrases that begin with a byte, the longest first.
-var phrasesAt = func() (at [256][]uint8) {
-	for i, p := range phrases1 {
-		list := at[p[0]]
-		k := 0
-		for k < len(list) && len(phrases1[list[k]]) >= len(p) {
+// phraseNode is a node of a radix tree of phrases1.
+type phraseNode struct {
+	text   string // from the node above
+	code   byte   // of the phrase that ends here, or 0
+	firsts []byte // the first bytes of the nodes below
+	below  []phraseNode
+}
+
+// phraseTree returns the tree of sorted phrases, without their first bytes up to from.
+func phraseTree(phrases []string, from int) (n phraseNode) {
+	first, last, end := phrases[0], phrases[len(phrases)-1], from
+	for end < len(first) && first[end] == last[end] {
+		end++
+	}
+	for n.text = first[from:end]; len(phrases) > 0 && len(phrases[0]) == end; {
+		n.code, phrases = phrase0+byte(slices.Index(phrases1[:], first)), phrases[1:]
+	}
+	for len(phrases) > 0 {
+		k := 1
+		for k < len(phrases) && phrases[k][end] == phrases[0][end] {
 			k++
 		}
-		at[p[0]] = append(list[:k:k], append([]uint8{uint8(i)}, list[k:]...)...)
+		n.firsts, n.below = append(n.firsts, phrases[0][end]), append(n.below, phraseTree(phrases[:k], end))
+		phrases = phrases[k:]
+	}
+	return n
+}
+
+// phrasesAt returns the trees of the phrases that begin with each byte.
+var phrasesAt = sync.OnceValue(func() *[256]*phraseNode {
+	at, root := new([256]*phraseNode), phraseTree(slices.Sorted(slices.Values(phrases1[:])), 0)
+	for i, c := range root.firsts {
+		at[c] = &root.below[i]
 	}
 	return at
-}()
+})
+
+// longest returns the code and the length of the longest phrase with which s begins, or zeros.
+// The first byte of s is that of n.
+func (n *phraseNode) longest(s []byte) (code byte, length int) {
+	for at := 0; len(s)-at >= len(n.text) && (len(n.text) == 1 || string(s[at:at+len(n.text)]) == n.text); {
+		if at += len(n.text); n.code != 0 {
+			code, length = n.code, at
+		}
+		if at == len(s) {
+			break
+		}
+		i := bytes.IndexByte(n.firsts, s[at])
+		if i < 0 {
+			break
+		}
+		n = &n.below[i]
+	}
+	return code, length
+}
 
 // pack returns the packed form of a body.
 func pack(s []byte) []byte {
-	out := append(make([]byte, 0, len(s)/3+16), packed1)
+	out, phrases := append(make([]byte, 0, len(s)/3+16), packed1), phrasesAt()
 	for i := 0; i < len(s); {
 		c := s[i]
-		if n := packPhrase(&out, s[i:]); n > 0 {
-			i += n
-			continue
+		if tree := phrases[c]; tree != nil {
+			if code, n := tree.longest(s[i:]); n > 0 {
+				out, i = append(out, code), i+n
+				continue
+			}
 		}
 		if isHex(c) {
 			if n := packDigits(&out, s[i:]); n > 0 {
@@ -82,17 +129,6 @@ func pack(s []byte) []byte {
 		i++
 	}
 	return out
-}
-
-// packPhrase appends the longest phrase with which s begins, and returns its length.
-func packPhrase(out *[]byte, s []byte) int {
-	for _, k := range phrasesAt[s[0]] {
-		if p := phrases1[k]; len(s) >= len(p) && s[len(p)/2] == p[len(p)/2] && string(s[:len(p)]) == p {
-			*out = append(*out, phrase0+k)
-			return len(p)
-		}
-	}
-	return 0
 }
 
 // packDigits appends the identifier, the time or the hexadecimal digits with which s

@@ -104,3 +104,20 @@ func BenchmarkPack(b *testing.B) {
 		pack(body)
 	}
 }
+
+func TestTheLongestPhraseIsFound(t *testing.T) {
+	t.Parallel()
+	for _, a := range phrases1 {
+		for end := range len(a) + 3 {
+			text, want := (a + `","`)[:end+1], ""
+			for _, p := range phrases1 {
+				if len(p) > len(want) && len(p) <= len(text) && text[:len(p)] == p {
+					want = p
+				}
+			}
+			if code, n := phrasesAt()[a[0]].longest([]byte(text)); n != len(want) || n > 0 && phrases1[code-phrase0] != want {
+				t.Errorf("%s: code %d of %d bytes, want %s", text, code, n, want)
+			}
+		}
+	}
+}

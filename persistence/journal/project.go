@@ -2,6 +2,7 @@ package journal
 
 import (
 	"encoding/json"
+	"reflect"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -102,6 +103,9 @@ func (r *jobRow) addSpec(j *entropy.Job, shared *sharedSpec) error {
 func encodeDemand(s *entropy.JobSpec) (string, error) {
 	d := s.Demand()
 	d.Handler = ""
+	if reflect.ValueOf(&d).Elem().IsZero() {
+		return "", nil
+	}
 	b, err := json.Marshal(d)
 	if string(b) == "{}" {
 		return "", err

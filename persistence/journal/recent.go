@@ -30,7 +30,11 @@ const (
 
 // add takes the events of a batch that was committed.
 func (r *recent) add(changes []entropy.Change) {
-	b := recentBatch{events: make([]entropy.Event, 0, len(changes))} // most changes have one
+	n := 0
+	for i := range changes {
+		n += len(changes[i].Events)
+	}
+	b := recentBatch{events: make([]entropy.Event, 0, n)}
 	for i := range changes {
 		b.events = append(b.events, changes[i].Events...)
 	}

@@ -4,6 +4,9 @@ import (
 	"context"
 	"database/sql/driver"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -44,27 +47,107 @@ func (s *stmt) close() error {
 // faster than one by one. OR FAIL spares SQLite a copy of each page to undo the statement: the
 // writer rolls back after any error.
 type inserter struct {
-	width int
-	sizes []*stmt // for chunkRows[i] rows
-	vals  []driver.Value
+	conn   *conn
+	head   string // of its statements, up to the values
+	width  int
+	sizes  []*stmt          // for chunkRows[i] rows
+	shaped map[string]*stmt // for chunkRows[0] rows, by the patterns of their columns
+	vals   []driver.Value
 }
 
 // chunkRows are the rows of an inserter's statements, largest first; any number
 // of rows is a few of them.
 var chunkRows = [...]int{64, 16, 4, 1}
 
+// The patterns of a column within a chunk. Binding a value is a call into C that costs as much as
+// storing it, so a regular column is bound once.
+const (
+	irregular = iota
+	constant
+	counting
+)
+
+// maxShapes bounds the statements that an inserter prepares for regular chunks.
+const maxShapes = 16
+
 func (c *conn) inserter(table string, columns ...string) (*inserter, error) {
-	in := &inserter{width: len(columns)}
-	row := "(" + strings.Repeat("?,", len(columns)-1) + "?)"
+	in := &inserter{conn: c, width: len(columns), shaped: make(map[string]*stmt),
+		head: "INSERT OR FAIL INTO " + table + "(" + strings.Join(columns, ",") + ") VALUES "}
 	for _, n := range chunkRows {
-		s, err := c.statement("INSERT OR FAIL INTO " + table + "(" + strings.Join(columns, ",") + ") VALUES " +
-			strings.Repeat(row+",", n-1) + row)
+		s, err := in.prepare(n, make([]byte, in.width))
 		if err != nil {
 			return nil, errors.Join(err, in.close())
 		}
 		in.sizes = append(in.sizes, s)
 	}
 	return in, nil
+}
+
+// prepare returns a statement that takes the first row, and the irregular columns of the others.
+func (in *inserter) prepare(n int, shape []byte) (*stmt, error) {
+	rows, values := make([]string, n), make([]string, in.width)
+	for row := range rows {
+		for column, pattern := range shape {
+			switch {
+			case row == 0 || pattern == irregular:
+				values[column] = "?"
+			case pattern == constant:
+				values[column] = fmt.Sprintf("?%d", column+1)
+			default:
+				values[column] = fmt.Sprintf("?%d+%d", column+1, row)
+			}
+		}
+		rows[row] = "(" + strings.Join(values, ",") + ")"
+	}
+	return in.conn.statement(in.head + strings.Join(rows, ","))
+}
+
+// pattern returns the pattern of the column that vals begins with.
+func (in *inserter) pattern(vals []driver.Value) byte {
+	first, counts := vals[0].(int64)
+	_, blob := vals[0].([]byte)
+	same := !blob
+	for row := 1; row*in.width < len(vals) && (same || counts); row++ {
+		v := vals[row*in.width]
+		same, counts = same && v == vals[0], counts && v == first+int64(row)
+	}
+	switch {
+	case same:
+		return constant
+	case counts:
+		return counting
+	}
+	return irregular
+}
+
+// insertChunk inserts chunkRows[0] rows. It overwrites vals.
+func (in *inserter) insertChunk(vals []driver.Value) (err error) {
+	shape := make([]byte, in.width)
+	for column := range shape {
+		shape[column] = in.pattern(vals[column:])
+	}
+	s := in.shaped[string(shape)]
+	switch {
+	case s != nil:
+	case len(in.shaped) == maxShapes:
+		s = in.sizes[0]
+		clear(shape)
+	default:
+		if s, err = in.prepare(chunkRows[0], shape); err != nil {
+			return err
+		}
+		in.shaped[string(shape)] = s
+	}
+	bound := vals[:in.width]
+	for row := range slices.Chunk(vals[in.width:], in.width) {
+		for column, v := range row {
+			if shape[column] == irregular {
+				bound = append(bound, v)
+			}
+		}
+	}
+	_, err = s.exec(bound...)
+	return err
 }
 
 // add gathers one row.
@@ -74,6 +157,11 @@ func (in *inserter) add(vals ...driver.Value) { in.vals = append(in.vals, vals..
 func (in *inserter) flush() error {
 	defer in.reset()
 	rest := in.vals
+	for n := chunkRows[0] * in.width; len(rest) >= n; rest = rest[n:] {
+		if err := in.insertChunk(rest[:n]); err != nil {
+			return err
+		}
+	}
 	for i, s := range in.sizes {
 		for n := chunkRows[i] * in.width; len(rest) >= n; rest = rest[n:] {
 			if _, err := s.exec(rest[:n]...); err != nil {
@@ -92,7 +180,7 @@ func (in *inserter) reset() {
 
 func (in *inserter) close() error {
 	var errs []error
-	for _, s := range in.sizes {
+	for _, s := range slices.AppendSeq(in.sizes, maps.Values(in.shaped)) {
 		errs = append(errs, s.close())
 	}
 	return errors.Join(errs...)
