@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -23,19 +24,25 @@ func (s *session) stageMany(r *result, small []int) (rest []int) {
 		return small
 	}
 	c := &r.exit.Completion
-	for len(small) > 0 && s.ctx.Err() == nil {
+	unsent, calls := make(chan []int), 0
+	var failed atomic.Bool
+	for len(small) > 0 && s.ctx.Err() == nil && !failed.Load() {
 		archive, packed, left := pack(r, small)
-		small = small[len(packed)+len(left):]
-		rest = append(rest, left...)
-		missing, err := s.sendMany(c, archive)
-		if err != nil {
-			return append(append(rest, packed...), small...)
-		}
-		for _, i := range packed {
-			if slices.Contains(missing, c.Artifacts[i].SHA256) {
-				rest = append(rest, i)
+		small, rest = small[len(packed)+len(left):], append(rest, left...)
+		go func() {
+			if missing, err := s.sendMany(c, archive); err != nil {
+				failed.Store(true)
+			} else {
+				packed = slices.DeleteFunc(packed, func(i int) bool { return !slices.Contains(missing, c.Artifacts[i].SHA256) })
 			}
+			unsent <- packed
+		}()
+		if calls++; calls == 2 { // one archive travels while the other is stored
+			rest, calls = append(rest, <-unsent...), calls-1
 		}
+	}
+	for range calls {
+		rest = append(rest, <-unsent...)
 	}
 	return append(rest, small...)
 }
@@ -61,6 +68,11 @@ func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []str
 // It returns which are in it, and which were met but are not as they should be.
 func pack(r *result, small []int) (archive []byte, packed, left []int) {
 	var buf bytes.Buffer
+	size := int64(0)
+	for _, i := range small {
+		size += r.exit.Completion.Artifacts[i].Size + 1024 // with its header and padding
+	}
+	buf.Grow(int(min(size, entropy.MaxRequest*5/8)))
 	w := tar.NewWriter(&buf)
 	for _, i := range small {
 		if len(packed) == entropy.MaxBatch || buf.Len() > entropy.MaxRequest/2 {

@@ -50,7 +50,7 @@ func (p *packed) open(create bool) (*sql.DB, error) {
 		p.absent = true
 		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
 	}
-	q := url.Values{"_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_busy_timeout": {"5000"}, sqlite3.Shrinkable: {"2"}}
+	q := url.Values{"_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_busy_timeout": {"5000"}, "_stmt_cache_size": {"8"}, sqlite3.Shrinkable: {"2"}}
 	u := url.URL{Scheme: "file", OmitHost: true, Path: p.path, RawQuery: q.Encode()}
 	db, err := sql.Open("sqlite3", u.String())
 	if err != nil {

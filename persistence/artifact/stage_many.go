@@ -3,8 +3,11 @@ package artifact
 import (
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/flush"
@@ -36,14 +39,7 @@ func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (m
 		return nil, s.fault("stage artifacts", err)
 	}
 	defer os.RemoveAll(temp)
-	var files []*os.File
-	for sum, content := range contents {
-		if f, ok := s.writeSmall(st, temp, dir, sum, content); f != nil {
-			files = append(files, f)
-		} else if !ok {
-			missing = append(missing, sum)
-		}
-	}
+	files, missing := s.writeAll(st, temp, dir, contents)
 	for i, err := range flush.Files(files) {
 		sum := filepath.Base(files[i].Name())
 		if errors.Join(err, files[i].Close()) != nil || s.disk.rename(files[i].Name(), dir+"/"+sum) != nil {
@@ -53,6 +49,36 @@ func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (m
 		}
 	}
 	return missing, nil
+}
+
+// filesPerWriter is how many small files are worth a goroutine, and a directory of their own:
+// the kernel creates one file at a time in each.
+const filesPerWriter = 128
+
+// writeAll writes artifacts below temp. It returns the open files, and the hashes that it could not write.
+func (s *Store) writeAll(st *staging, temp, dir string, contents map[string][]byte) (files []*os.File, missing []string) {
+	var writers sync.WaitGroup
+	var mu sync.Mutex
+	for sums := range slices.Chunk(slices.Collect(maps.Keys(contents)), filesPerWriter) {
+		writers.Go(func() {
+			own, err := os.MkdirTemp(temp, "")
+			if err != nil {
+				own = temp
+			}
+			for _, sum := range sums {
+				f, there := s.writeSmall(st, own, dir, sum, contents[sum])
+				mu.Lock()
+				if f != nil {
+					files = append(files, f)
+				} else if !there {
+					missing = append(missing, sum)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	writers.Wait()
+	return files, missing
 }
 
 // writeSmall writes an artifact into temp and returns the open file. Without a file, it reports

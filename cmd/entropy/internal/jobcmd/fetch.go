@@ -4,13 +4,12 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
@@ -31,10 +30,13 @@ type fetcher struct {
 	bar     *cli.Progress
 	shared  bool // the paths are printed on a terminal, as the progress is
 
-	unflushed []draft           // small files that wait for the next flush
-	written   chan *arrival     // in the order of their arrival
-	made      map[string]bool   // directories that exist
-	fresh     *entropy.Artifact // a file that cannot be resumed
+	small     bytes.Buffer // the small file that arrived last
+	copying   []byte       // the buffer of all copies
+	flushing  sync.WaitGroup
+	unflushed []draft             // small files that wait for the next flush
+	written   chan *arrival       // in the order of their arrival
+	parents   map[string]*os.Root // directories that exist; the first are kept open
+	fresh     *entropy.Artifact   // a file that cannot be resumed
 }
 
 // arrival is a file that has arrived and will be written, or has been.
@@ -55,9 +57,10 @@ func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all 
 		return fmt.Errorf("open output directory: %w", err)
 	}
 	defer root.Close()
-	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience),
-		bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout), made: make(map[string]bool), written: make(chan *arrival, 2*flush.Batch)}
+	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience), copying: make([]byte, smallFile),
+		bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout), parents: make(map[string]*os.Root), written: make(chan *arrival, 2*flush.Batch)}
 	defer f.bar.Clear()
+	defer f.closeParents()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	told := make(chan error, 1)
@@ -236,51 +239,21 @@ func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 		f.deliver(l, at).done <- err
 		return nil
 	}
-	b, err := io.ReadAll(io.LimitReader(content, file.Size+1))
+	f.small.Reset()
+	size, err := f.small.ReadFrom(io.LimitReader(content, file.Size+1))
 	if err != nil {
 		return broken(file.Name, err)
 	}
 	w := f.deliver(l, at)
-	f.bar.Add(1, int64(len(b)))
-	d, err := f.writeDraft(l.folder, file, bytes.NewReader(b), "")
+	f.bar.Add(1, size)
+	d, err := f.writeDraft(l.folder, file, &f.small, "")
 	if err != nil {
 		w.done <- err
 		return nil
 	}
 	d.done = w.done
-	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch {
-		f.flush()
-	}
-	return nil
-}
-
-// draft is a file that is whole and correct, but still open and under a temporary name.
-type draft struct {
-	file       *os.File
-	part, name string
-	done       chan<- error
-}
-
-// flush flushes the small files that have arrived, and gives them their names.
-func (f *fetcher) flush() {
-	files := make([]*os.File, len(f.unflushed))
-	for i := range files {
-		files[i] = f.unflushed[i].file
-	}
-	for i, err := range flush.Files(files) {
-		f.unflushed[i].done <- f.publish(f.unflushed[i], err)
-	}
-	f.unflushed = f.unflushed[:0]
-}
-
-// publish gives a draft its name, unless flushing it has failed.
-func (f *fetcher) publish(d draft, err error) error {
-	if err = errors.Join(err, d.file.Close()); err == nil {
-		err = f.root.Rename(d.part, d.name)
-	}
-	if err != nil {
-		f.root.Remove(d.part)
-		return fmt.Errorf("write %s: %w", filepath.ToSlash(d.name), err)
+	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch/2 { // two batches are open at a time
+		f.startFlush()
 	}
 	return nil
 }
@@ -300,72 +273,4 @@ func (s *source) Read(p []byte) (int, error) {
 	}
 	s.bar.Add(0, int64(n))
 	return n, err
-}
-
-// write writes one file. It appears when all of it is there and has the hash that
-// was published; before that it has another name. Content continues the kept part, if one is named.
-func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader, kept string) error {
-	d, err := f.writeDraft(folder, file, content, kept)
-	if err != nil {
-		return err
-	}
-	return f.publish(d, d.file.Sync())
-}
-
-func (f *fetcher) writeDraft(folder string, file *entropy.Artifact, content io.Reader, kept string) (d draft, err error) {
-	d.name = filepath.Join(folder, filepath.FromSlash(file.Name))
-	if !filepath.IsLocal(d.name) || !entropy.LocalPath(file.Name) {
-		return d, entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
-	}
-	parent, flags := filepath.Dir(d.name), os.O_WRONLY|os.O_CREATE|os.O_EXCL
-	if parent != "." && !f.made[parent] {
-		err = f.root.MkdirAll(parent, 0o755)
-		f.made[parent] = err == nil
-	}
-	d.part = filepath.Join(parent, ".part-"+entropy.NewID())
-	if kept != "" && err == nil {
-		flags, err = os.O_RDWR, f.root.Rename(kept, d.part) // only one command continues it
-	}
-	if err == nil {
-		d.file, err = f.root.OpenFile(d.part, flags, 0o644)
-	}
-	if err != nil {
-		return d, fmt.Errorf("write %s: %w", file.Name, err)
-	}
-	size, err := writeChecked(d.file, content, file, kept != "")
-	if err == nil {
-		return d, nil
-	}
-	d.file.Close()
-	if from, ok := content.(*source); ok && from.err != nil && size >= resumableFile && entropy.ValidSHA256(file.SHA256) {
-		f.fresh, _ = nil, f.root.Rename(d.part, keptPart(d.name, file))
-	}
-	f.root.Remove(d.part)
-	return d, err
-}
-
-// writeChecked copies content into a new file, or to the end of a resumed one, and checks the
-// whole file. It returns the file's size.
-func writeChecked(file *os.File, content io.Reader, want *entropy.Artifact, resumed bool) (size int64, err error) {
-	h := sha256.New()
-	if resumed {
-		size, err = io.Copy(h, file)
-	}
-	if err == nil {
-		var n int64
-		n, err = io.CopyBuffer(io.MultiWriter(file, h), io.LimitReader(content, want.Size+1-size), make([]byte, min(max(want.Size, 0)+1, smallFile)))
-		size += n
-	}
-	if err == nil && want.Mode != 0 {
-		err = file.Chmod(os.FileMode(want.Mode).Perm())
-	}
-	if err != nil {
-		return size, fmt.Errorf("write %s: %w", want.Name, err)
-	}
-	if got := hex.EncodeToString(h.Sum(nil)); size != want.Size || got != want.SHA256 {
-		return size, entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s",
-			want.Name, size, got, want.Size, want.SHA256).
-			WithHint("restore it on the control plane's host with entropy backup --repair")
-	}
-	return size, nil
 }
