@@ -44,6 +44,7 @@ type System struct {
 
 	tally      *tally
 	retries    retryLevels
+	newMembers *newMembers
 	lazyArrays lazyArrays
 	trees      trees
 	refunds    refunds
@@ -193,7 +194,8 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry,
+	s.newMembers = &newMembers{Journal: s.cfg.Journal, jobs: make(map[entropy.JobID]newMember)}
+	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.newMembers, Fleet: s.registry,
 		Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, MinTTL: s.minLeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs.Shards, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,

@@ -113,6 +113,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 			continue
 		}
 		before, _ := batch[i].Before.(*entropy.Job)
+		s.newMembers.changed(j, batch[i].Events)
 		s.followJob(before, j)
 		s.followTree(&news, before, j)
 		s.noteLoss(before, j)

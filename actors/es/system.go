@@ -3,6 +3,7 @@ package es
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,6 +58,7 @@ func New(cfg Config) *System {
 		closed: make(chan struct{}),
 		actors: actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return quiet })),
 	}
+	shrinkRegistry(s.actors.ProcessRegistry.LocalPIDs)
 	s.opts = append(s.opts, actor.WithSupervisor(actor.NewOneForOneStrategy(maxRestarts, restartWindow,
 		func(any) actor.Directive { return actor.RestartDirective })))
 	if s.conductor = cfg.Conductor; s.conductor != nil {
@@ -70,8 +72,17 @@ func New(cfg Config) *System {
 		// protoactor's own subscriber keeps a goroutine for a second after each dead letter.
 		s.actors.EventStream = eventstream.NewEventStream()
 	}
-	s.opts = append(s.opts, actor.WithDispatcher(s.dispatcher))
+	s.opts = append(s.opts, actor.WithDispatcher(s.dispatcher), actor.WithMailbox(actor.UnboundedLockfree()))
 	return s
+}
+
+// shrinkRegistry leaves protoactor's registry 32 maps instead of 32,768. Short-lived actors would
+// soon have touched them all, and each garbage collection would scan those 10 MB.
+func shrinkRegistry(r *actor.SliceMap) {
+	for _, bucket := range r.LocalPIDs[1:] {
+		bucket.IterCb(r.LocalPIDs[0].Set)
+	}
+	r.LocalPIDs = slices.Clone(r.LocalPIDs[:1])
 }
 
 // Ref addresses an actor. The zero Ref addresses nobody; telling it is a no-op.

@@ -186,7 +186,9 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 		}
 		return m
 	case entropy.Complete:
-		m.Needed = a.needed()
+		if m.Needed = a.needed(); m.Needed == nil && m.Outcome == entropy.OutcomeSucceeded {
+			return cmd // a copy would be allocated
+		}
 		if m.Outcome != entropy.OutcomeStopped && m.Reason != entropy.ReasonWorkerError {
 			return m // it cannot count as a loss
 		}

@@ -85,6 +85,9 @@ func (c *Complete) normalize() error {
 // completion implies the start.
 func (c Complete) implied(j *Job, now time.Time) (Decision, error) {
 	start := j.started(c.FinishedAt.Truncate(time.Millisecond).Sub(c.StartedAt.Truncate(time.Millisecond)), now)
+	if c.Outcome == OutcomeSucceeded && !j.CancelRequested { // the usual end needs no copy of the job
+		return accepted(Decision{Events: []JobEvent{start, {JobSucceeded, now, c.success(c.attrs())}}}), nil
+	}
 	n, err := j.Next([]JobEvent{start})
 	if err != nil {
 		return Decision{}, err

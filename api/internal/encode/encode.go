@@ -25,6 +25,7 @@ type field struct {
 	offset uintptr
 	omit   func(p unsafe.Pointer) bool // reports that it is left out; nil: never
 	write  writer
+	word   int // offset of a word whose zero omits the field, which saves calling omit; -1: none
 }
 
 // Appender returns a function that appends the JSON of a T to b.
@@ -165,7 +166,8 @@ func structWriter(t reflect.Type) writer {
 		if f.Anonymous || !f.IsExported() || name == "" || !known(f.Type, options) {
 			return foreign(t)
 		}
-		fields = append(fields, field{name: `"` + name + `":`, offset: f.Offset, omit: omitter(f.Type, options), write: writerOf(f.Type)})
+		fields = append(fields, field{name: `"` + name + `":`, offset: f.Offset, omit: omitter(f.Type, options), write: writerOf(f.Type),
+			word: emptyWord(f.Type, options)})
 	}
 	return func(b []byte, p unsafe.Pointer) (_ []byte, err error) {
 		b = append(b, '{')
@@ -173,7 +175,7 @@ func structWriter(t reflect.Type) writer {
 		for i := range fields {
 			f := &fields[i]
 			at := unsafe.Add(p, f.offset)
-			if f.omit != nil && f.omit(at) {
+			if f.word >= 0 && *(*uintptr)(unsafe.Add(at, f.word)) == 0 || f.omit != nil && f.omit(at) {
 				continue
 			}
 			if len(b) > start {
@@ -197,6 +199,18 @@ func known(t reflect.Type, options string) bool {
 		return !own
 	}
 	return false
+}
+
+// emptyWord returns the value of field.word.
+func emptyWord(t reflect.Type, options string) int {
+	const size = unsafe.Sizeof(uintptr(0))
+	switch kind := t.Kind(); {
+	case options == "omitempty" && (kind == reflect.String || kind == reflect.Slice):
+		return int(size) // the length
+	case options != "" && t.Size() == size && kind != reflect.Struct && kind != reflect.Array:
+		return 0
+	}
+	return -1
 }
 
 // omitter returns what omits a field by the options of its tag, nil if nothing does.

@@ -67,7 +67,7 @@ type Queue[T any] struct {
 }
 
 type pool[T any] struct {
-	waiting        []Item[T]
+	waiting        []*Item[T]
 	slots, running int
 	failures       int // in a row
 
@@ -86,7 +86,7 @@ func New[T any](now func() time.Duration, start func([]T) error) *Queue[T] {
 	return &Queue[T]{now: now, start: start, pools: map[uint32]*pool[T]{}, running: map[entropy.AssignmentID]run[T]{}}
 }
 
-// Update carries out an order, and returns the next report.
+// Update carries out an order, and returns the next report. It keeps the order's items.
 func (q *Queue[T]) Update(o Order[T]) (r Report) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -125,7 +125,7 @@ func (q *Queue[T]) add(items []Item[T], now time.Duration) {
 			q.pools[g.Pool] = p
 		}
 		slots[p] = max(slots[p], g.Slots)
-		p.slots, p.waiting = slots[p], append(p.waiting, items[i])
+		p.slots, p.waiting = slots[p], append(p.waiting, &items[i])
 	}
 	q.waiting += len(items)
 }
