@@ -126,6 +126,13 @@ func (c *children) orphans() []int {
 	return alive
 }
 
+// noOrphans reports whether it is certain that no process has outlived its parent. Unlike orphans,
+// it does not wait for the starts in progress.
+func (c *children) noOrphans() bool {
+	pids, ok := adopted()
+	return ok && c.adopt != nil && len(slices.DeleteFunc(pids, c.leads)) == 0
+}
+
 func (c *children) leads(pid int) bool {
 	c.entries.Lock()
 	defer c.entries.Unlock()

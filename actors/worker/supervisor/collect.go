@@ -24,7 +24,7 @@ func (r *run) stampProject() (err error) {
 // collect takes the files that a run left.
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
-	if len(spec.Artifacts) == 0 && !r.inCopy() && r.dir.NoArtifacts() {
+	if len(spec.Artifacts) == 0 && !r.inCopy() && (r.untouched || r.dir.NoArtifacts()) {
 		return
 	}
 	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed, Written: r.inCopy()}

@@ -31,4 +31,9 @@
 // the supervisor is the subreaper of all its jobs: a process that left its
 // group with setsid becomes the supervisor's child when its parent dies, and is
 // recognized by the assignment in its environment.
+//
+// # What passes from run to run
+//
+// A run that leaves no trace passes on its pipes and control group (slot.go), and to a job of
+// the same owner its directories (spares.go). A temporary account passes on only within an array.
 package supervisor

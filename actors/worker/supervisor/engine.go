@@ -76,6 +76,7 @@ type Engine struct {
 	grants   *grantqueue.Queue[StartItem]
 	root     *workspace.Root
 	slots    *slots
+	spares   *spares
 	groups   *cgroups // nil: none on this machine
 	children *children
 	parent   *parent
@@ -147,6 +148,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 	if e.root, err = workspace.OpenShared(state, e.jobs); err != nil {
 		return nil, err
 	}
+	e.spares = &spares{root: e.root, users: e.users, log: log}
 	if e.null, err = os.Open(os.DevNull); err != nil {
 		return nil, err
 	}
@@ -343,7 +345,7 @@ func (e *Engine) remover() {
 		case <-hourly.C:
 			e.root.KeepTemp()
 		case id := <-e.removal:
-			if err := e.root.Remove(id); err != nil {
+			if err := e.spares.remove(id); err != nil {
 				e.log.Warn("cannot remove a workspace", slog.Any("error", err))
 			}
 		case <-e.closing:
@@ -401,6 +403,7 @@ func (e *Engine) Close() error {
 	if e.groups != nil {
 		e.groups.close()
 	}
+	e.spares.clear()
 	e.root.Close()
 	e.users.Close()
 	if idle {

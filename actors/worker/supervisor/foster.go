@@ -6,21 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
+// The descriptors on which the parent process has its line.
+const requestsFD, repliesFD = 0, 3
+
 // foster is the parent process: it starts and reaps processes on request, until its
 // supervisor ends.
-func foster(in *os.File) error {
+func foster() error {
 	runtime.LockOSThread() // PR_SET_PDEATHSIG is about the thread that forked
-	conn := socket(in.Fd())
-	if err := unix.SetNonblock(int(conn), false); err != nil {
-		return err
-	}
+	conn := socket(requestsFD)
+	unix.CloseOnExec(repliesFD)
 	warden := newWarden()
 	var body bytes.Buffer
 	wishes := gob.NewDecoder(&body)
@@ -45,7 +45,7 @@ func foster(in *os.File) error {
 		for _, fd := range fds {
 			_ = unix.Close(fd)
 		}
-		if _, err := conn.Write(memoryOf(&r)); err != nil {
+		if _, err := socket(repliesFD).Write(memoryOf(&r)); err != nil {
 			return err
 		}
 	}

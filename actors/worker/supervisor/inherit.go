@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -11,6 +12,10 @@ import (
 type Inheritance struct {
 	Umask  int     `json:"umask"`
 	Limits []Limit `json:"limits"` // by resource number
+}
+
+func (in *Inheritance) equal(other *Inheritance) bool {
+	return other != nil && in.Umask == other.Umask && slices.Equal(in.Limits, other.Limits)
 }
 
 // Limit is one resource limit; see getrlimit(2).

@@ -22,7 +22,7 @@ func inheritanceFor(h Hello) (in *Inheritance, impossible bool) {
 	}
 	if h.Ceiling == nil || len(*h.Ceiling) != resources { // an earlier release, whose jobs inherit from the supervisor
 		theirs := inheritanceOf(h.PID)
-		return nil, theirs != nil && (theirs.Umask != in.Umask || !slices.Equal(theirs.Limits, in.Limits) || leaksFiles(h.PID))
+		return nil, theirs != nil && (!in.equal(theirs) || leaksFiles(h.PID))
 	}
 	// Go raises this soft limit for itself and restores it in its children, so ask a child.
 	if out, err := exec.Command("/bin/sh", "-c", "ulimit -Sn").Output(); err == nil {

@@ -64,6 +64,8 @@ func signalIf(pid int, signal unix.Signal, check func() bool) {
 	}
 }
 
+func adopted() ([]int, bool) { return nil, false }
+
 func childPIDs() []int { return nil }
 
 func firstInside(int) bool { return false }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -150,8 +151,28 @@ func exited(pid, wait int) bool {
 	return err == nil && n > 0
 }
 
-// childPIDs returns the processes whose parent is this one.
+// mainChildren lists the children of the main thread; it is nil if the kernel has no such list.
+var mainChildren = sync.OnceValue(func() *os.File {
+	f, _ := os.Open("/proc/self/task/" + strconv.Itoa(os.Getpid()) + "/children")
+	return f
+})
+
+// adopted returns some children of this process, among them all that it has adopted: the kernel gives
+// those to the first thread. It returns false if it cannot tell with one read.
+func adopted() ([]int, bool) {
+	var b [1024]byte
+	n, err := unix.Pread(int(mainChildren().Fd()), b[:], 0)
+	if err != nil || n == len(b) {
+		return nil, false
+	}
+	return parsePIDs(b[:n]), true
+}
+
+// childPIDs returns the processes that this one has adopted, and maybe its other children.
 func childPIDs() []int {
+	if pids, ok := adopted(); ok {
+		return pids
+	}
 	const tasks = "/proc/self/task/"
 	var pids []int
 	lists := 0

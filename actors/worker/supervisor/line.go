@@ -6,6 +6,7 @@ import (
 	"encoding/gob"
 	"errors"
 	"io"
+	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -19,15 +20,18 @@ import (
 // line carries requests to a parent process, many at a time. The process answers each
 // before it reads the next. So when it dies, only the first unanswered request is in doubt.
 type line struct {
-	conn   socket
+	// One socket for both directions would wake each reader whenever the other one reads.
+	conn, replies socket
+
 	asked  chan *request // sent and unanswered, in order
 	starts chan struct{} // a token for each of them that starts a process
 	done   chan struct{} // closed when the line is closed and every request has ended
 
-	mu      sync.Mutex // held while a request is sent
-	closed  bool
-	message bytes.Buffer
-	wishes  *gob.Encoder // into message
+	mu       sync.Mutex // held while a request is sent
+	closed   bool
+	message  bytes.Buffer
+	wishes   *gob.Encoder // into message
+	inherits *Inheritance // what the process has adopted last
 }
 
 // request asks a parent process to start a process, or to reap one.
@@ -93,10 +97,10 @@ func restFor(starts int) time.Duration {
 	return min(time.Duration(starts)*forEach, most)
 }
 
-// startLine takes over a socket. It calls begun for each process that was started, or may
+// startLine takes over two sockets. It calls begun for each process that was started, or may
 // have been, before its request ends.
-func startLine(conn socket, begun func(child)) *line {
-	l := &line{conn: conn, asked: make(chan *request, maxAsked), starts: make(chan struct{}, maxStarts), done: make(chan struct{})}
+func startLine(conn, replies socket, begun func(child)) *line {
+	l := &line{conn: conn, replies: replies, asked: make(chan *request, maxAsked), starts: make(chan struct{}, maxStarts), done: make(chan struct{})}
 	l.wishes = gob.NewEncoder(&l.message)
 	go l.listen(begun)
 	return l
@@ -131,7 +135,13 @@ func (l *line) send(r *request) error {
 	}
 	l.message.Reset()
 	l.message.Write(memoryOf(&h))
-	if err := l.wishes.Encode(r.wish); err != nil {
+	w := *r.wish
+	if w.Inherits == nil || w.Inherits.equal(l.inherits) {
+		w.Inherits = nil
+	} else {
+		l.inherits = w.Inherits
+	}
+	if err := l.wishes.Encode(&w); err != nil {
 		return err
 	}
 	h.size = l.message.Len() - len(memoryOf(&h))
@@ -149,7 +159,10 @@ func (l *line) send(r *request) error {
 // listen gives each request its reply, until the line is closed.
 func (l *line) listen(begun func(child)) {
 	defer close(l.done)
-	replies := bufio.NewReaderSize(l.conn, 16<<10)
+	_ = unix.SetNonblock(int(l.replies), true) // so that no thread waits for it
+	file := os.NewFile(uintptr(l.replies), "launcher")
+	defer file.Close()
+	replies := bufio.NewReaderSize(file, 16<<10)
 	var err error
 	for r := range l.asked {
 		if err != nil {
@@ -172,7 +185,8 @@ func (l *line) listen(begun func(child)) {
 
 // close ends the line of a dead process. The replies that it has written are delivered.
 func (l *line) close() {
-	_ = unix.Shutdown(int(l.conn), unix.SHUT_RDWR) // a child of the process may still hold the other end
+	_ = unix.Shutdown(int(l.conn), unix.SHUT_RDWR) // a child of the process may still hold the other ends
+	_ = unix.Shutdown(int(l.replies), unix.SHUT_RDWR)
 	l.mu.Lock()
 	l.closed = true
 	close(l.asked)

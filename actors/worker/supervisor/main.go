@@ -81,7 +81,7 @@ func mainErr(args []string) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	system.ReserveThreads()
 	if *fosters {
-		return foster(os.Stdin)
+		return foster()
 	}
 	if *keeps != "" {
 		signal.Reset(unix.SIGTERM)

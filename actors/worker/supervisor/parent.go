@@ -60,8 +60,8 @@ type child struct {
 	pid    int  // 0 until the parent process has reported it
 }
 
-// startTick is the unit of the start times in /proc (USER_HZ).
-const startTick = 10 * time.Millisecond
+// startTicks returns the start time that Linux gives a process now, in the unit of /proc (USER_HZ).
+func startTicks() uint64 { return uint64(boottime.Now() / (10 * time.Millisecond)) }
 
 // fosterFlag makes a supervisor the parent process of jobs.
 const fosterFlag = "--foster"
@@ -83,7 +83,7 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *launcher, error) {
 		return pid, nil, err
 	}
 	p.mu.Unlock()
-	asked := uint64(boottime.Now() / startTick)
+	asked := startTicks()
 	r := request{wish: w, child: child{Start: spool.Start{JobID: a.JobID, AssignmentID: a.AssignmentID, At: time.Now()}, mortal: endsWithParent(w.Attr)}}
 	switch err := h.ask(&r); {
 	case errors.Is(err, errUnheard):
@@ -188,25 +188,25 @@ func (p *parent) launcher() (*launcher, error) {
 
 // found starts a parent process.
 func (p *parent) found() (*launcher, error) {
-	fds, err := socketPair()
+	requests, err := socketPair()
 	if err != nil {
 		return nil, err
 	}
-	theirs := os.NewFile(uintptr(fds[1]), "parent")
-	defer theirs.Close()
-	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	defer unix.Close(requests[1])
+	replies, err := socketPair()
 	if err != nil {
-		return nil, errors.Join(err, unix.Close(fds[0]))
+		return nil, errors.Join(err, unix.Close(requests[0]))
 	}
-	defer null.Close()
-	attr := &syscall.ProcAttr{Dir: p.state, Env: os.Environ(), Files: []uintptr{theirs.Fd(), null.Fd(), os.Stderr.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	defer unix.Close(replies[1])
+	attr := &syscall.ProcAttr{Dir: p.state, Env: os.Environ(), Sys: &syscall.SysProcAttr{Setsid: true},
+		Files: []uintptr{requestsFD: uintptr(requests[1]), os.Stderr.Fd(), os.Stderr.Fd(), repliesFD: uintptr(replies[1])}}
 	argv := append(slices.Clone(p.command), "--state", p.state, fosterFlag)
 	pid, err := p.children.forkLocked(func() (int, error) { return syscall.ForkExec(ownProgram(), argv, attr) })
 	if err != nil {
-		return nil, errors.Join(err, unix.Close(fds[0]))
+		return nil, errors.Join(err, unix.Close(requests[0]), unix.Close(replies[0]))
 	}
 	h := &launcher{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
-	h.line = startLine(socket(fds[0]), h.enter)
+	h.line = startLine(socket(requests[0]), socket(replies[0]), h.enter)
 	go h.watch(p)
 	// It dies at its start if it cannot create its threads. A request that does nothing finds
 	// that out before a job is in doubt: process 1 is never its child.

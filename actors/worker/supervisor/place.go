@@ -13,20 +13,19 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // makePlace makes the directories of a run, and those of its account.
 func (r *run) makePlace(x *spool.Exit) (err error) {
-	id := r.item.Assignment.AssignmentID
-	owner := workspace.Owner{Tenant: r.item.Assignment.Spec.Tenant, UID: r.item.As.UID, OwnUser: r.item.As.Own}
 	steps := []func() error{
-		func() error { _, err := r.e.root.MakeFor(id, owner); return err },
-		func() (err error) { r.temp, err = r.e.root.MakeTemp(id); return err },
-		r.makeCheckpointDir, r.writeHosts, r.readPlan, r.enter, r.admitToEnvironment, r.mountLayers, r.makePass,
+		r.makeWorkspace, r.makeTemp, r.makeCheckpointDir, r.writeHosts, r.readPlan, r.enter, r.admitToEnvironment, r.mountLayers, r.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.patiently(steps[i])
@@ -35,6 +34,86 @@ func (r *run) makePlace(x *spool.Exit) (err error) {
 		_ = r.item.As.Do(func() error { x.Completion.Notes = strangeInputs(&r.item.Assignment.Spec); return nil })
 	}
 	return err
+}
+
+// makeWorkspace takes over the place of an earlier run, or makes a new workspace.
+func (r *run) makeWorkspace() error {
+	a, as := &r.item.Assignment, &r.item.As
+	if s := &a.Spec; s.HasInputs() || s.NeedsTrees() || s.Checkpoint != nil || s.Actor || s.Image != "" || a.Members > 0 {
+		return r.dir.Make() // the worker itself puts files there
+	}
+	of := owner{a.Spec.Tenant, a.Submitter, as.UID, as.GID, as.Own}
+	if r.place = r.e.spares.take(a.AssignmentID, of, r.array()); r.place != nil {
+		return nil
+	}
+	r.place = &place{id: a.AssignmentID, owner: of}
+	return r.dir.Make()
+}
+
+// array returns the array of the run's job, or "".
+func (r *run) array() entropy.JobID {
+	if m := r.item.Assignment.Spec.Array; m != nil {
+		return m.Of
+	}
+	return ""
+}
+
+func (r *run) makeTemp() (err error) {
+	r.temp, err = r.e.root.MakeTemp(r.item.Assignment.AssignmentID)
+	return err
+}
+
+// enter gives the run its account, and the account its directories. Only the members of one array
+// inherit a temporary account from each other.
+func (r *run) enter() error {
+	p := r.place
+	if p != nil && p.array != "" && p.array == r.array() {
+		r.borrow(p.user)
+		return nil
+	}
+	if err := r.giveDirectories(); err != nil || p == nil {
+		return err
+	}
+	r.e.users.Return(p.user)
+	p.array, p.user, p.found = r.array(), r.lent(), foundProgram{}
+	r.e.spares.mark(p)
+	return nil
+}
+
+// leftNoTrace reports whether another run may have the run's place. Its logs are complete.
+func (r *run) leftNoTrace() bool {
+	return r.place != nil && !r.tree.killed && len(r.left) == 0 && r.e.spares.check(r.place, (*pristine.Mark).Holds)
+}
+
+// leavePlace passes the run's place on, or leaves only its workspace, closed to its account.
+func (r *run) leavePlace() {
+	switch p := r.place; {
+	case r.untouched:
+		r.e.spares.keep(p)
+		return
+	case p != nil && p.user != 0 && p.user != r.lent(): // enter failed, so the last run's account may still own it
+		r.e.spares.discard(p)
+	}
+	r.removeTemp()
+	r.exit()
+}
+
+// lookupAge is how long the members of an array use the result of one lookup.
+const lookupAge = 100 * time.Millisecond
+
+// findProgram returns the file that the job's command names for its account.
+func (r *run) findProgram(spec *entropy.JobSpec) (string, error) {
+	found, query := new(foundProgram), [3]string{}
+	if r.place != nil && len(spec.Command) > 0 {
+		found, query = &r.place.found, [...]string{spec.Command[0], searchPath(spec), spec.Cwd}
+	}
+	if found.query == query && time.Since(found.at) < lookupAge && unix.Access(found.path, unix.X_OK) == nil {
+		return found.path, nil
+	}
+	path := ""
+	err := r.item.As.Do(func() (err error) { path, err = lookup(spec); return err })
+	*found = foundProgram{query, path, time.Now()}
+	return path, err
 }
 
 func (r *run) makeCheckpointDir() error {

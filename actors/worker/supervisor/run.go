@@ -29,6 +29,9 @@ type run struct {
 	dir  workspace.Dir
 	temp string // its TMPDIR
 
+	place     *place // nil: its directories are never passed on
+	untouched bool   // it has ended and left no trace in its place
+
 	began time.Duration // on the boot clock
 
 	shared string // a name that the working directories of all members have; "" for none
@@ -124,8 +127,7 @@ func (r *run) main() {
 		u.Wall = entropy.Duration(ended.Sub(began))
 	}
 	joblog.Seal(&x, r.dir, r.item.MaxLog, r.item.SpoolsOutput)
-	r.removeTemp()
-	r.exit()
+	r.leavePlace()
 	r.e.finish(r, x)
 }
 
@@ -239,8 +241,10 @@ func (r *run) execute(x *spool.Exit) error {
 	r.mu.Lock()
 	r.over = true
 	r.mu.Unlock()
+	b.vacant = err == nil && r.tree.vacant
 	r.e.slots.put(b) // first, because collecting may wait for descriptors
 	if err == nil {
+		r.untouched = r.leftNoTrace()
 		r.collect(x)
 	}
 	return err
@@ -275,6 +279,7 @@ func (r *run) spawn(b *slot) error {
 	}
 	r.memory = b.cgroup.remember()
 	r.memory.host = r.e.hostKills.lately()
+	asked := startTicks()
 	pid, err := r.fork(p, attr, b, limits)
 	if errors.Is(err, errLauncherDied) {
 		r.killUnborn(b)
@@ -286,7 +291,7 @@ func (r *run) spawn(b *slot) error {
 	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid,
 		began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
 	if b.cgroup == nil {
-		r.rememberProcess(pid)
+		r.rememberProcess(pid, asked)
 	}
 	r.e.reports.Store(r.item.Assignment.AssignmentID, r.report())
 	return nil
@@ -319,8 +324,7 @@ func (r *run) program() (program, error) {
 	if p := r.item.Program; p != "" {
 		return program{p, spec.Command, r.environment()}, nil
 	}
-	path := ""
-	err := r.item.As.Do(func() (err error) { path, err = lookup(spec); return err })
+	path, err := r.findProgram(spec)
 	return program{path, spec.Command, r.environment()}, err
 }
 
@@ -354,10 +358,12 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	return pid, second
 }
 
-// rememberProcess lets a later supervisor find the processes.
-func (r *run) rememberProcess(pid int) {
+// rememberProcess lets a later supervisor find the processes. Asked is [startTicks] before the start.
+func (r *run) rememberProcess(pid int, asked uint64) {
 	p := spool.Process{AssignmentID: r.item.Assignment.AssignmentID, PID: pid}
-	if s, ok := system.ProcessOf(pid); ok {
+	if r.house != nil && startTicks() == asked { // which saves reading /proc
+		p.StartTicks = asked
+	} else if s, ok := system.ProcessOf(pid); ok {
 		p.StartTicks = s.Started
 	}
 	if err := r.e.spool.Process(p); err != nil {

@@ -53,8 +53,8 @@ func (c *children) takenUsers(ids []int) map[int]bool {
 	return taken
 }
 
-// enter makes the run's directories those of its account. Nothing of it runs yet.
-func (r *run) enter() (err error) {
+// giveDirectories makes the run's directories those of its account. Nothing of it runs yet.
+func (r *run) giveDirectories() error {
 	as := &r.item.As
 	if rt := r.item.Runtime; r.item.Assignment.Spec.Image != "" && rt != nil && rt.SetsUser() {
 		*as = runas.Account{} // the owner's arguments say who is in the container
@@ -63,16 +63,28 @@ func (r *run) enter() (err error) {
 		return nil
 	}
 	if as.Own && as.UID == 0 { // an earlier try may have borrowed one
-		if as.UID, err = r.e.users.Lend(); err != nil {
+		user, err := r.e.users.Lend()
+		if errors.Is(err, runas.ErrNone) {
+			r.e.spares.clear()
+			user, err = r.e.users.Lend()
+		}
+		if err != nil {
 			return fmt.Errorf("run the job under its own account: %w", err)
 		}
-		as.GID, as.Name, as.Shell = as.UID, "job"+strconv.Itoa(as.UID), "/bin/sh"
+		r.borrow(user)
 	}
 	spec := &r.item.Assignment.Spec
 	if err := r.dir.Give(as.UID, as.GID, spec.HasInputs() || spec.Project != nil || spec.Checkpoint != nil); err != nil {
 		return err
 	}
 	return r.e.root.GiveTemp(r.e.root.Temp(r.item.Assignment.AssignmentID), as.UID, as.GID)
+}
+
+// borrow makes a lent user the run's account, if it is to have a temporary one.
+func (r *run) borrow(user int) {
+	if as := &r.item.As; as.Own {
+		as.UID, as.GID, as.Name, as.Shell = user, user, "job"+strconv.Itoa(user), "/bin/sh"
+	}
 }
 
 // exit takes the run's directories back from its account. Its processes are gone.

@@ -17,6 +17,7 @@ import (
 type slot struct {
 	out, err *pipe
 	cgroup   *cgroup // nil: there are none here
+	vacant   bool    // its last run is known to have left no process, even without a control group
 }
 
 // slots lends slots.
@@ -85,8 +86,12 @@ func (s *slots) degrade(cause error) {
 // not lent again, nor is one whose control group was killed.
 func (s *slots) put(b *slot) {
 	s.mu.Lock()
-	reuse := b.cgroup != nil && !b.cgroup.killed.Load() && s.cgroups != nil && len(s.free) < maxFreeSlots
-	if reuse {
+	reuse := b.vacant && s.cgroups == nil
+	if b.cgroup != nil {
+		reuse = !b.cgroup.killed.Load() && s.cgroups != nil
+	}
+	if reuse = reuse && len(s.free) < maxFreeSlots; reuse {
+		b.vacant = false
 		s.free = append(s.free, b)
 	}
 	s.mu.Unlock()

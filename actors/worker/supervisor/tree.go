@@ -23,7 +23,7 @@ type tree struct {
 	client   bool // the leader passes signals on to a container
 	user     int  // a user that the run has for itself; 0: none
 	killed   bool // something outlived the leader, and may have to be reaped here
-	vacant   bool // the control group was empty when the leader had ended
+	vacant   bool // no other process was left when the leader had ended
 }
 
 // term sends TERM to every process once, of a container to its first.
@@ -75,7 +75,9 @@ func (t *tree) kill() {
 func (t *tree) sweep() (left []leftover) {
 	switch {
 	case t.cgroup == nil:
-		left = named(t.orphans())
+		if t.vacant = t.children.noOrphans(); !t.vacant {
+			left = named(t.orphans())
+		}
 		_ = unix.Kill(-t.leader, unix.SIGKILL) // strays are found by awaitEnd
 	case t.cgroup.populated():
 		left = named(t.cgroup.pids())
@@ -89,7 +91,7 @@ func (t *tree) sweep() (left []leftover) {
 
 // empty reports whether no process is left. The leader must have been reaped.
 func (t *tree) empty() bool {
-	if t.cgroup != nil {
+	if t.vacant || t.cgroup != nil {
 		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0
 	}
 	for { // members of the group that came here as orphans and have ended

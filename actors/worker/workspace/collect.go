@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
@@ -26,7 +27,7 @@ func Collect(ctx context.Context, w Wanted) (Found, error) { return collect.Find
 // Gather completes the exit of a run with the files that it left in the directories of w.
 // An error means that ctx ended; the exit is then unchanged.
 func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted) (err error) {
-	if len(spec.Artifacts) == 0 && !w.Written && w.Artifacts != "" && empty(w.Artifacts) {
+	if len(spec.Artifacts) == 0 && !w.Written && w.Artifacts != "" && pristine.Empty(w.Artifacts) {
 		return context.Cause(ctx) // most runs leave nothing, and this check is cheaper than a search
 	}
 	x.Files, err = collect.Gather(ctx, &x.Completion, spec, w)

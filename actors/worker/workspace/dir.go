@@ -18,11 +18,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
 )
 
 // workDir is where workspaces are, below the state directory.
@@ -46,11 +46,6 @@ type Root struct {
 	// Of a shared one; see OpenShared.
 	shared, state string
 	before        string // where workspaces were before it was; "" when none is left there
-
-	mu        sync.Mutex
-	owners    map[entropy.AssignmentID]Owner // of the workspaces that it made
-	free      spares                         // workspaces of decided assignments
-	freeTemps spares
 }
 
 // OpenRoot returns the directory of workspaces below a worker's state
@@ -60,7 +55,7 @@ func OpenRoot(state string) (*Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Root{path: filepath.Join(abs, workDir), temps: newTemps(abs), owners: map[entropy.AssignmentID]Owner{}}
+	r := &Root{path: filepath.Join(abs, workDir), temps: newTemps(abs)}
 	if err := os.MkdirAll(r.path, 0o700); err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}
@@ -74,84 +69,33 @@ func OpenRoot(state string) (*Root, error) {
 // emptyInputs is the input directory of every assignment without inputs.
 func (r *Root) emptyInputs() string { return filepath.Join(filepath.Dir(r.path), "no-inputs") }
 
-// Make is [Root.MakeFor] with the zero owner.
-func (r *Root) Make(id entropy.AssignmentID) (Dir, error) { return r.MakeFor(id, Owner{}) }
-
-// MakeFor makes the workspace of an assignment. An untouched one of the same owner
-// is renamed if there is one: that takes one system call and not six.
-func (r *Root) MakeFor(id entropy.AssignmentID, owner Owner) (Dir, error) {
+// Make makes the workspace of an assignment.
+func (r *Root) Make(id entropy.AssignmentID) (Dir, error) {
 	d := r.Dir(id)
-	r.mu.Lock()
-	r.owners[id] = owner
-	r.mu.Unlock()
-	if old := r.takeSpare(&r.free, owner); old != "" {
-		if unix.Rename(old, d.path) == nil {
-			return d, nil
-		}
-		_ = Dir{path: old}.Remove() // d holds inputs already; the sweep finds what stays
-	}
-	err := d.Make()
-	if err == nil {
-		r.noteFresh(&r.free, d.Artifacts())
-	}
-	return d, err
+	return d, d.Make()
 }
 
-// ownerOf returns the owner of a workspace, and whether this Root made it.
-func (r *Root) ownerOf(id entropy.AssignmentID) (Owner, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	owner, ok := r.owners[id]
-	return owner, ok
+// Owner says whose job uses a directory.
+//
+// Deprecated: A Root does not reuse directories, so it needs no owner.
+type Owner struct {
+	Tenant  string
+	UID     int  // of the account; 0 for the worker's, and with OwnUser
+	OwnUser bool // each job borrows a user
 }
 
-// Remove removes the workspace of an assignment, or keeps it for the next one if
-// nothing was ever put into it.
+// MakeFor makes the workspace of an assignment.
+//
+// Deprecated: Use [Root.Make].
+func (r *Root) MakeFor(id entropy.AssignmentID, _ Owner) (Dir, error) { return r.Make(id) }
+
+// Remove removes the workspace and the temporary directory of an assignment.
 func (r *Root) Remove(id entropy.AssignmentID) error {
-	d := r.Dir(id)
-	r.mu.Lock()
-	owner, known := r.owners[id]
-	delete(r.owners, id)
-	r.mu.Unlock()
-	if !r.keeps(r.temps.of(id)) {
-		if err := r.temps.remove(id); err != nil {
-			return errors.Join(err, d.Remove())
-		}
-	}
-	if known && filepath.Dir(d.path) == r.path && r.untouched(d) {
-		if d.path = r.keepSpare(&r.free, spare{d.path, owner}); d.path == "" {
-			return nil
-		}
-	}
-	return d.Remove()
-}
-
-// Close removes what was kept for reuse.
-func (r *Root) Close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	defer r.leave()
-	for _, d := range r.free.list {
-		_ = Dir{path: d.path}.Remove() // what stays is swept by the next agent
-	}
-	for _, d := range r.freeTemps.list {
-		_ = unix.Rmdir(d.path) // the same
-	}
-	r.free.list, r.freeTemps.list = nil, nil
+	return errors.Join(r.RemoveTemp(id), r.Dir(id).Remove())
 }
 
 // NoArtifacts reports whether the artifact directory is empty.
-func (d Dir) NoArtifacts() bool { return empty(d.Artifacts()) }
-
-// empty reports whether a private directory has no entries.
-func empty(dir string) bool {
-	fd, err := openDir(dir)
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd)
-	return holds(fd, 0, true)
-}
+func (d Dir) NoArtifacts() bool { return pristine.Empty(d.Artifacts()) }
 
 // Dir returns the workspace of an assignment. The id must be valid, see
 // [entropy.ValidateID]: it becomes a file name.
@@ -166,6 +110,8 @@ func (r *Root) Dir(id entropy.AssignmentID) Dir {
 
 // Sweep removes the workspaces of assignments that keep does not want.
 func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
+	// Jobs may start meanwhile. Each gets its workspace first, so the second list covers the first.
+	temps, _ := os.ReadDir(r.temps.dir) // it is made with the first job
 	list, err := os.ReadDir(r.path)
 	if err != nil {
 		log.Warn("cannot list leftover workspaces", slog.Any("error", err))
@@ -186,7 +132,7 @@ func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
 			log.Warn("cannot remove a leftover workspace", slog.Any("error", err))
 		}
 	}
-	if err := r.temps.sweep(kept); err != nil {
+	if err := r.temps.sweep(temps, kept); err != nil {
 		log.Warn("cannot remove a leftover temporary directory", slog.Any("error", err))
 	}
 }
@@ -234,7 +180,10 @@ func (d Dir) Make() error {
 // Remove removes the workspace and all that is in it. It is not an error if it
 // does not exist.
 func (d Dir) Remove() error {
-	// Most jobs leave nothing behind: three system calls and no walk.
+	if unix.Access(d.path, unix.F_OK) == unix.ENOENT {
+		return nil
+	}
+	// Most jobs leave nothing behind, which needs no walk.
 	_ = unix.Rmdir(d.Scratch())
 	_ = unix.Rmdir(d.Artifacts())
 	if err := unix.Rmdir(d.path); err == nil || errors.Is(err, unix.ENOENT) {

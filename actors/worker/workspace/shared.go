@@ -107,9 +107,9 @@ func makePassable(dir string) error {
 	return os.Chmod(dir, 0o711) // whatever the umask was
 }
 
-// leave removes a shared directory in which nothing is left, or whose worker's directory was
+// Close removes a shared directory in which nothing is left, or whose worker's directory was
 // removed.
-func (r *Root) leave() {
+func (r *Root) Close() {
 	if r.shared == "" {
 		return
 	}

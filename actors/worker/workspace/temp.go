@@ -52,24 +52,17 @@ func shortName(s string) string {
 	return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:5]))
 }
 
-// MakeTemp makes the temporary directory of an assignment, empty and private, and
-// returns the name that the job gets as TMPDIR. After [Root.MakeFor], it reuses an untouched one
-// of the same owner if there is one.
+// MakeTemp makes the private temporary directory of an assignment unless it exists, and
+// returns the name that the job gets as TMPDIR.
 func (r *Root) MakeTemp(id entropy.AssignmentID) (string, error) {
 	path := r.temps.of(id)
-	if owner, known := r.ownerOf(id); known {
-		if old := r.takeSpare(&r.freeTemps, owner); old != "" && unix.Rename(old, path) == nil {
-			return filepath.Join(r.temps.name(), filepath.Base(path)), nil
-		}
-	}
-	err := os.Mkdir(path, 0o700)
+	err := unlessExists(os.Mkdir(path, 0o700))
 	if errors.Is(err, fs.ErrNotExist) { // somebody has tidied up
 		err = errors.Join(os.MkdirAll(r.temps.dir, 0o700), os.Chmod(r.temps.dir, r.temps.mode), os.Mkdir(path, 0o700))
 	}
 	if err != nil {
 		return "", fmt.Errorf("make the temporary directory: %w", err)
 	}
-	r.noteFresh(&r.freeTemps, path)
 	return filepath.Join(r.temps.name(), filepath.Base(path)), nil
 }
 
@@ -78,49 +71,27 @@ func (r *Root) MakeTemp(id entropy.AssignmentID) (string, error) {
 func (r *Root) Temp(id entropy.AssignmentID) string { return r.temps.of(id) }
 
 // RemoveTemp removes the temporary directory of an assignment and all that is in
-// it, or keeps it for the next one if nothing is. It is not an error if it does not exist.
+// it. It is not an error if it does not exist.
 func (r *Root) RemoveTemp(id entropy.AssignmentID) error {
 	path := r.temps.of(id)
+	if err := unix.Rmdir(path); err == nil || errors.Is(err, unix.ENOENT) {
+		return nil
+	}
 	if r.shared != "" {
-		_ = unix.Lchown(path, os.Geteuid(), os.Getegid()) // one that stays its job's is not kept
+		_ = unix.Lchown(path, os.Geteuid(), os.Getegid()) // in case it stays
 	}
-	owner, known := r.ownerOf(id)
-	if !known || !r.likeNew(&r.freeTemps, path, 0, false) {
-		return r.temps.remove(id)
-	}
-	if evicted := r.keepSpare(&r.freeTemps, spare{path, owner}); evicted != "" {
-		return removeAll(evicted)
-	}
-	return nil
-}
-
-// keeps reports whether a temporary directory is kept for the next assignment.
-func (r *Root) keeps(path string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.freeTemps.list, func(d spare) bool { return d.path == path })
+	return removeAll(path)
 }
 
 func (t *temps) of(id entropy.AssignmentID) string { return t.dir + "/" + shortName(string(id)) }
 
-func (t *temps) remove(id entropy.AssignmentID) error {
-	if err := unix.Rmdir(t.of(id)); err == nil || errors.Is(err, unix.ENOENT) {
-		return nil
-	}
-	return removeAll(t.of(id))
-}
-
-// sweep removes the directories of all assignments but those in keep, and the links
+// sweep removes the listed directories but those in keep, and the links
 // of this user's that lead to data directories that are gone.
-func (t *temps) sweep(keep map[string]bool) error {
+func (t *temps) sweep(list []fs.DirEntry, keep map[string]bool) (err error) {
 	for _, link := range linksOf("") {
 		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
 			_ = os.Remove(link) // one that is missed is made again
 		}
-	}
-	list, err := os.ReadDir(t.dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
 	}
 	for _, e := range list {
 		if !keep[e.Name()] {

@@ -5,15 +5,14 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
 )
 
 // proves W-6 (fresh scratch): whatever an assignment did to its workspace, the
-// next one finds an empty one with the right mode; only an untouched one is used
-// again.
+// next one finds an empty one with the right mode.
 func TestWorkspaceIsAlwaysFresh(t *testing.T) {
 	r, err := OpenRoot(t.TempDir())
 	if err != nil {
@@ -51,14 +50,11 @@ func TestWorkspaceIsAlwaysFresh(t *testing.T) {
 		if err := r.Remove("first"); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if n := len(r.free.list); (n == 1) != (name == "untouched" && runtime.GOOS == "linux") {
-			t.Errorf("%s: %d kept for reuse", name, n)
-		}
 		next, err := r.Make("second")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if runtime.GOOS == "linux" && !r.untouched(next) {
+		if !pristine.Empty(next.Scratch()) || !next.NoArtifacts() {
 			t.Errorf("%s: the next workspace is not fresh", name)
 		}
 		if _, err := os.Lstat(d.Path()); err == nil {

@@ -1,4 +1,4 @@
-package workspace
+package pristine
 
 // attributes returns "", so that no directory is reused: macOS hides ACLs from listxattr.
 func attributes(int) string { return "" }

@@ -1,0 +1,145 @@
+package supervisor
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+)
+
+// place is a workspace, a TMPDIR and a temporary account that pass from run to run while none of
+// them touches the directories. The directories are renamed for each run, because agents read logs
+// by the assignment's name and remove directories that have any other.
+type place struct {
+	id    entropy.AssignmentID // whose name the directories have
+	owner owner
+	array entropy.JobID // of the last run; "" for none
+	user  int           // the temporary account that owns the directories; 0 for none
+	marks [4]pristine.Mark
+	found foundProgram
+}
+
+// owner says whose jobs may follow each other in a place: a renamed directory keeps its inode, and
+// with it any descriptors and watches.
+type owner struct {
+	tenant, submitter string
+	uid, gid          int  // 0 for the worker's account and for temporary ones
+	temporary         bool // see runas.Account.Own
+}
+
+// foundProgram is the result of a lookup, which the next members of an array use for a short time.
+type foundProgram struct {
+	query [3]string // the command's name, PATH and working directory
+	path  string
+	at    time.Time
+}
+
+// spares keeps the places that no run has. It is safe for concurrent use.
+type spares struct {
+	root  *workspace.Root
+	users *runas.Pool
+	log   *slog.Logger
+
+	probe   sync.Once
+	precise bool // see pristine.Precise
+
+	mu   sync.Mutex
+	idle []*place // the newest last
+}
+
+// dirs returns the directories of a place, in the order of its marks.
+func (s *spares) dirs(p *place) [4]string {
+	d := s.root.Dir(p.id)
+	return [...]string{d.Path(), d.Scratch(), d.Artifacts(), s.root.Temp(p.id)}
+}
+
+// mark records the state of a place's directories.
+func (s *spares) mark(p *place) {
+	dirs := s.dirs(p)
+	s.probe.Do(func() { s.precise = pristine.Precise(dirs[0]) })
+	for i, entries := range [...]int{2, 0, 0, 0} {
+		p.marks[i] = pristine.New(dirs[i], entries, s.precise)
+	}
+}
+
+// check reports whether all directories of a place pass a test of their marks.
+func (s *spares) check(p *place, test func(*pristine.Mark, string) bool) bool {
+	for i, dir := range s.dirs(p) {
+		if !test(&p.marks[i], dir) {
+			return false
+		}
+	}
+	return true
+}
+
+// take renames an idle place of an owner for an assignment, preferably one of its array. It returns
+// nil if there is none.
+func (s *spares) take(id entropy.AssignmentID, of owner, array entropy.JobID) *place {
+	s.mu.Lock()
+	defer s.mu.Unlock() // until the old name is gone; see remove
+	i := slices.IndexFunc(s.idle, func(p *place) bool { return p.owner == of && p.array == array })
+	if i < 0 {
+		i = slices.IndexFunc(s.idle, func(p *place) bool { return p.owner == of })
+	}
+	if i < 0 {
+		return nil
+	}
+	p := s.idle[i]
+	s.idle = slices.Delete(s.idle, i, i+1)
+	if old := p.id; unix.Rename(s.root.Dir(old).Path(), s.root.Dir(id).Path()) == nil {
+		p.id = id
+		if unix.Rename(s.root.Temp(old), s.root.Temp(id)) == nil && s.check(p, (*pristine.Mark).Moved) {
+			return p
+		}
+		_ = s.root.RemoveTemp(old) // the next agent sweeps what stays
+	}
+	s.discard(p)
+	return nil
+}
+
+// keep takes an untouched place whose processes are gone.
+func (s *spares) keep(p *place) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.idle = append(s.idle, p); len(s.idle) > maxFreeSlots {
+		s.discard(s.idle[0])
+		s.idle = slices.Delete(s.idle, 0, 1)
+	}
+}
+
+// remove removes the directories of a decided assignment, unless they wait for another.
+func (s *spares) remove(id entropy.AssignmentID) error {
+	s.mu.Lock()
+	idle := slices.ContainsFunc(s.idle, func(p *place) bool { return p.id == id })
+	s.mu.Unlock()
+	if idle {
+		return nil
+	}
+	return s.root.Remove(id)
+}
+
+// clear discards all idle places.
+func (s *spares) clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.idle {
+		s.discard(p)
+	}
+	s.idle = nil
+}
+
+// discard removes the directories of a place, and then returns its account.
+func (s *spares) discard(p *place) {
+	if err := s.root.Remove(p.id); err != nil {
+		s.log.Warn("cannot remove a workspace", slog.Any("error", err))
+		return
+	}
+	s.users.Return(p.user)
+}
