@@ -19,7 +19,7 @@ import (
 // together, at most. Who makes it cheaper lowers the limit.
 const (
 	eventsOfAJob = 4
-	allocsOfAJob = 550
+	allocsOfAJob = 480
 )
 
 // No change makes a job cost more without saying so.

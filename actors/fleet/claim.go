@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -88,7 +89,11 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 		jobs, ahead, err := s.askScheduler(worker, r)
 		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, ahead: ahead, assignments: make([]entropy.Assignment, 0, len(jobs))}
 		for _, j := range jobs {
-			out.assignments = append(out.assignments, j.AssignmentsOf(worker.ID, r.ClaimSeq)...)
+			if j.Spec.Nodes == nil { // this saves a copy
+				out.assignments = append(out.assignments, j.AssignmentOf(j.Lease.AssignmentID))
+			} else {
+				out.assignments = append(out.assignments, j.AssignmentsOf(worker.ID, r.ClaimSeq)...)
+			}
 		}
 		return out
 	})
@@ -145,6 +150,7 @@ func (s *Session) onClaimed(m *claimed) {
 		s.claim = nil // the repeat tries again
 	} else {
 		cl.done, cl.waiters = true, nil
+		cl.items = slices.Grow(cl.items, len(m.assignments))
 		for _, a := range m.assignments {
 			cl.items = append(cl.items, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 		}

@@ -365,15 +365,15 @@ func (n *Node) startItem(a *entropy.Assignment, h halt) supervisor.StartItem {
 		MaxLog: n.conf.MaxLog, Note: strings.Trim(n.beginCheckpoints(a)+"; "+n.hiddenGPUs(a), "; "),
 		GPUs: n.grant(a), Limits: n.conf.Limits.of(a), Secrets: n.revealed(a.AssignmentID),
 		Key: n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0}
-	n.confine(&item)
+	n.confine(&item, a)
 	item.As = n.accountOf(a)
 	return item
 }
 
 // confine has a job begin as the node's owner allows it: by the file and in the directory
 // that were looked at, whatever has become of their names.
-func (n *Node) confine(item *supervisor.StartItem) {
-	run, err := n.allowed(&item.Assignment)
+func (n *Node) confine(item *supervisor.StartItem, a *entropy.Assignment) {
+	run, err := n.allowed(a)
 	if err != nil && item.Broken == "" {
 		item.Broken = err.Error()
 	}

@@ -1,9 +1,7 @@
 package core
 
 import (
-	"bytes"
 	"encoding/json"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -113,15 +111,7 @@ type OperationRecord struct {
 // Encode returns the event as JSON. Unlike encoding/json it copies the attrs unchecked, so
 // they must be valid, as those of the journal are.
 func (e *Event) Encode() ([]byte, error) {
-	bare := *e
-	bare.Attrs = nil
-	b, err := appendEvent(make([]byte, 0, 256+len(e.Attrs)), &bare)
-	if err != nil || len(e.Attrs) == 0 {
-		return b, err
-	}
-	const name = `,"attrs":`
-	at := bytes.LastIndexByte(b, ',') // before the schema
-	return slices.Insert(slices.Insert(b, at, []byte(name)...), at+len(name), e.Attrs...), nil
+	return appendEvent(make([]byte, 0, 256+len(e.Attrs)), e)
 }
 
 var appendEvent = encode.Appender[Event]()

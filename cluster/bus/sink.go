@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -29,7 +30,9 @@ type Sink struct {
 	heads     map[string]*head // by stream; nil: to be read from the server
 	rebuilt   uint64           // up to this seq the streams may lack facts
 	published uint64
-	asker     AskerFunc // nil: nobody is told
+	redacted  entropy.Event // see message; reused
+	batch     []Message     // for EVENTS; reused
+	asker     AskerFunc     // nil: nobody is told
 
 	saying sync.Mutex
 	words  map[string]word // by action; not nil: they are about to be published
@@ -132,7 +135,9 @@ func (s *Sink) Deliver(ctx context.Context, events []entropy.Event) error {
 			return busError("find the last published event", err)
 		}
 	}
-	batches := map[string][]Message{StreamEvents: make([]Message, 0, len(events))}
+	s.batch = slices.Grow(s.batch, len(events))
+	defer clear(s.batch[:len(events)])
+	batches := map[string][]Message{StreamEvents: s.batch}
 	for i := range events {
 		if err := s.sort(&events[i], batches); err != nil {
 			return err
@@ -179,7 +184,8 @@ func (s *Sink) sort(e *entropy.Event, batches map[string][]Message) error {
 // message renders a fact. One that the server would refuse for its size is published
 // without its attrs.
 func (s *Sink) message(e *entropy.Event, pos entropy.Position) (Message, error) {
-	fact := *e
+	fact := &s.redacted
+	*fact = *e
 	fact.Attrs = redact.Attrs(e)
 	data, err := fact.Encode()
 	if err != nil {

@@ -65,10 +65,7 @@ func inherit(e, before *entry) {
 	}
 	j, b := e.job, before.job
 	j.same = j.same && b.same
-	if b.spec != "" {
-		j.spec, j.labels, j.links, j.created, j.demand = b.spec, b.labels, b.links, b.created, b.demand
-		j.name, j.queue, j.tenant, j.handler, j.number = b.name, b.queue, b.tenant, b.handler, b.number
-	}
+	j.fixedColumns = cmp.Or(b.fixedColumns, j.fixedColumns)
 }
 
 func (t *tx) store(n *net) error {

@@ -71,7 +71,10 @@ func (r *request) prepare(buffers *sync.Pool) error {
 			r.bytes += len(e.rows[k].body)
 		}
 		if e.job != nil {
-			r.bytes += len(e.job.record) + len(e.job.spec)
+			r.bytes += len(e.job.record)
+			if e.job.fixedColumns != nil {
+				r.bytes += len(e.job.spec)
+			}
 		}
 	}
 	return nil

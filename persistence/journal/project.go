@@ -17,10 +17,14 @@ type jobRow struct {
 	id                string
 	version           uint64
 	state             string
-	schedulingColumns      // columns that seldom change
-	same              bool // schedulingColumns are unchanged
+	schedulingColumns        // columns that seldom change
+	same              bool   // schedulingColumns are unchanged
+	record            string // "": none at this version
+	*fixedColumns            // nil unless the job is new
+}
 
-	// Only of a new job: columns that never change.
+// fixedColumns are the columns of a job that never change.
+type fixedColumns struct {
 	name, queue, tenant, handler string
 	demand                       string
 	created                      int64
@@ -28,8 +32,6 @@ type jobRow struct {
 	spec                         string
 	labels                       map[string]string
 	links                        []link
-
-	record string // "": none at this version
 }
 
 // schedulingColumns are the columns of a job that only some of its events change.
@@ -89,6 +91,7 @@ func (r *jobRow) addSpec(j *entropy.Job, shared *sharedSpec) error {
 	if shared != nil {
 		spec = shared.shorten(spec)
 	}
+	r.fixedColumns = new(fixedColumns)
 	if r.demand, err = encodeDemand(&j.Spec); err != nil {
 		return err
 	}

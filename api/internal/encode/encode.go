@@ -28,9 +28,10 @@ type field struct {
 	word   int // offset of a word whose zero omits the field, which saves calling omit; -1: none
 }
 
-// Appender returns a function that appends the JSON of a T to b.
+// Appender returns a function that appends the JSON of a struct to b. It copies the struct's
+// own raw messages unchecked.
 func Appender[T any]() func(b []byte, v *T) ([]byte, error) {
-	write := writerOf(reflect.TypeFor[T]())
+	write := structWriter(reflect.TypeFor[T](), true)
 	return func(b []byte, v *T) ([]byte, error) { return write(b, unsafe.Pointer(v)) }
 }
 
@@ -86,7 +87,7 @@ func writerOf(t reflect.Type) writer {
 			return sliceWriter(writerOf(t.Elem()), t.Elem().Size())
 		}
 	case reflect.Struct:
-		return structWriter(t)
+		return structWriter(t, false)
 	}
 	return foreign(t)
 }
@@ -155,7 +156,7 @@ func sliceWriter(write writer, size uintptr) writer {
 
 // structWriter writes the fields of a struct. One that encoding/json treats in a
 // way that is not known here is left to it as a whole.
-func structWriter(t reflect.Type) writer {
+func structWriter(t reflect.Type, trustRaw bool) writer {
 	fields := make([]field, 0, t.NumField())
 	for f := range t.Fields() {
 		tag := f.Tag.Get("json")
@@ -168,6 +169,9 @@ func structWriter(t reflect.Type) writer {
 		}
 		fields = append(fields, field{name: `"` + name + `":`, offset: f.Offset, omit: omitter(f.Type, options), write: writerOf(f.Type),
 			word: emptyWord(f.Type, options)})
+		if trustRaw && f.Type == reflect.TypeFor[json.RawMessage]() && options == "omitempty" {
+			fields[len(fields)-1].write = func(b []byte, p unsafe.Pointer) ([]byte, error) { return append(b, *(*[]byte)(p)...), nil }
+		}
 	}
 	return func(b []byte, p unsafe.Pointer) (_ []byte, err error) {
 		b = append(b, '{')
@@ -221,7 +225,10 @@ func omitter(t reflect.Type, options string) func(p unsafe.Pointer) bool {
 	case isDuration(t):
 		return func(p unsafe.Pointer) bool { return *(*time.Duration)(p) == 0 }
 	case options == "omitzero":
-		return func(p unsafe.Pointer) bool { return reflect.NewAt(t, p).Elem().IsZero() }
+		zeros := string(make([]byte, t.Size()))
+		return func(p unsafe.Pointer) bool {
+			return unsafe.String((*byte)(p), len(zeros)) == zeros || reflect.NewAt(t, p).Elem().IsZero()
+		}
 	}
 	switch t.Kind() { // omitempty
 	case reflect.String:
