@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -77,46 +76,25 @@ func (h *hostKills) now() int64 {
 	return h.n
 }
 
-func (h *hostKills) read() { h.n, h.at = counter("/proc/vmstat", "oom_kill"), time.Now() }
+func (h *hostKills) read() {
+	b, _ := os.ReadFile("/proc/vmstat") // without it the count is 0
+	h.n, h.at = counter(b, "oom_kill"), time.Now()
+}
 
 // remember notes what the kernel has counted so far for the group.
 func (g *cgroup) remember() (m memoryBefore) {
 	if g != nil && (g.memory || g.has.memory > 0) {
-		g.resetPeak()
-		m.peak, m.kills, m.full = g.peak(), g.kills(), g.full()
+		events := g.read("memory.events")
+		m.peak, m.kills, m.full = g.number("memory.peak"), counter(events, "oom_kill"), counter(events, "oom")
 	}
-	m.refused = g.refused()
+	if g != nil && g.has.pids > 0 {
+		m.refused = counter(g.read("pids.events"), "max")
+	}
 	return m
 }
 
-// peak returns the most memory that the group's processes had together, with the file
-// cache that they filled, in bytes; 0 when the kernel does not count it.
-func (g *cgroup) peak() int64 {
-	b, err := os.ReadFile(filepath.Join(g.path, "memory.peak"))
-	if err != nil {
-		return 0
-	}
-	n, _ := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
-	return n
-}
-
-// resetPeak begins the count anew, where the kernel can do that (Linux 6.12).
-func (g *cgroup) resetPeak() {
-	if f, err := os.OpenFile(filepath.Join(g.path, "memory.peak"), os.O_RDWR, 0); err == nil {
-		_, _ = f.WriteString("reset")
-		f.Close()
-	}
-}
-
-// kills returns how many of its processes the kernel has killed for want of memory.
-func (g *cgroup) kills() int64 { return counter(filepath.Join(g.path, "memory.events"), "oom_kill") }
-
 // counter returns the number behind a name in a file of the kernel, or 0.
-func counter(path, name string) int64 {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return 0
-	}
+func counter(b []byte, name string) int64 {
 	for line := range bytes.Lines(b) {
 		if f := bytes.Fields(line); len(f) == 2 && string(f[0]) == name {
 			n, _ := strconv.ParseInt(string(f[1]), 10, 64)
@@ -190,14 +168,11 @@ func (r *run) explainEnd(c *entropy.Completion, lost error) {
 // what is known of the signal that ended it.
 func (r *run) explainMemory(c *entropy.Completion) {
 	kill := c.Signal == "SIGKILL" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGKILL)
-	after := memoryBefore{host: r.memory.host}
+	after := r.tree.cgroup.remember()
+	after.host = r.memory.host
 	if kill || c.Outcome == entropy.OutcomeFailed {
 		after.host = r.e.hostKills.now()
 	}
-	if g := r.tree.cgroup; g != nil && (g.memory || g.has.memory > 0) {
-		after.peak, after.kills, after.full = g.peak(), g.kills(), g.full()
-	}
-	after.refused = r.tree.cgroup.refused()
 	over := r.overLimit(after)
 	if c.Usage != nil && after.peak > r.memory.peak {
 		c.Usage.MaxMemory = after.peak

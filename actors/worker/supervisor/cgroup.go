@@ -161,6 +161,25 @@ func (g *cgroup) populated() bool {
 	return !bytes.Contains(b[:n], []byte("populated 0"))
 }
 
+// read returns a short file of the group, or nothing. Each run reads several, and [os.ReadFile] would
+// take three times the system calls.
+func (g *cgroup) read(name string) []byte {
+	fd, err := unix.Open(g.path+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(fd)
+	b := make([]byte, 512)
+	n, _ := unix.Read(fd, b)
+	return b[:max(n, 0)]
+}
+
+// number returns the number in a file of the group, or 0.
+func (g *cgroup) number(name string) int64 {
+	n, _ := strconv.ParseInt(string(bytes.TrimSpace(g.read(name))), 10, 64)
+	return n
+}
+
 // pids returns the processes in the group.
 func (g *cgroup) pids() []int {
 	b, err := os.ReadFile(filepath.Join(g.path, "cgroup.procs"))

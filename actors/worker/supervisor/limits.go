@@ -185,22 +185,7 @@ func orMax(n int64) string {
 
 // inherited returns how much memory earlier runs have left in the group, as files that
 // they cached or put into memory.
-func (g *cgroup) inherited() int64 {
-	b, _ := os.ReadFile(filepath.Join(g.path, "memory.current")) // not there: nobody counts
-	n, _ := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
-	return n
-}
-
-// full returns how often the group had used all of the memory that it may have.
-func (g *cgroup) full() int64 { return counter(filepath.Join(g.path, "memory.events"), "oom") }
-
-// refused returns how often the group could start no process, for it had as many as it may.
-func (g *cgroup) refused() int64 {
-	if g == nil || g.has.pids == 0 {
-		return 0
-	}
-	return counter(filepath.Join(g.path, "pids.events"), "max")
-}
+func (g *cgroup) inherited() int64 { return g.number("memory.current") }
 
 // limit holds a run to its limits, by its control group as far as that can, and returns
 // what is left for its process.

@@ -3,6 +3,8 @@ package supervisor
 import (
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/entropy-fabric/entropy"
 )
 
@@ -29,4 +31,28 @@ func TestKilledPlaceIsNotLentAgain(t *testing.T) {
 			}
 		}
 	})
+}
+
+// proves W-6: a job that makes its output nonblocking or changes its mode does not pass that on.
+func TestPipeIsReset(t *testing.T) {
+	var s slots
+	defer s.close()
+	b, err := s.get()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.SetNonblock(int(b.out.w.Fd()), true); err != nil {
+		t.Fatal(err)
+	}
+	_ = b.out.w.Chmod(0) // macOS refuses
+	b.vacant = true
+	s.put(b)
+	if b, err = s.get(); err != nil {
+		t.Fatal(err)
+	}
+	defer b.close()
+	flags, _ := unix.FcntlInt(b.out.w.Fd(), unix.F_GETFL, 0)
+	if fi, err := b.out.w.Stat(); err != nil || fi.Mode().Perm() == 0 || flags&unix.O_NONBLOCK != 0 {
+		t.Errorf("flags %#o, status %+v: %v", flags, fi, err)
+	}
 }

@@ -38,6 +38,8 @@ func (s *slots) get() (*slot, error) {
 		b := s.free[n-1]
 		s.free = s.free[:n-1]
 		s.mu.Unlock()
+		b.out.reset()
+		b.err.reset()
 		return b, nil
 	}
 	groups := s.cgroups
@@ -145,6 +147,12 @@ func newPipe() (*pipe, error) {
 	p := &pipe{r: os.NewFile(uintptr(fds[0]), "output"), w: os.NewFile(uintptr(fds[1]), "output"), done: make(chan struct{})}
 	go p.pump()
 	return p, nil
+}
+
+// reset undoes what the last run may have set on the write end, such as O_NONBLOCK.
+func (p *pipe) reset() {
+	_, _ = unix.FcntlInt(p.w.Fd(), unix.F_SETFL, 0) // neither fails on an open pipe
+	_ = unix.Fchmod(int(p.w.Fd()), 0o600)
 }
 
 var buffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
