@@ -4010,3 +4010,33 @@ type CompletionReplies = service.CompletionReplies
 //
 // See [service.Stored].
 type Stored = service.Stored
+
+type ActorRecord = jobs.ActorRecord
+
+type ActorState = jobs.ActorState
+
+type EndQuery = jobs.EndQuery
+
+type EndPage = jobs.EndPage
+
+type StateService = jobs.StateService
+
+type ChildClaim = jobs.ChildClaim
+
+type ClaimChildren = jobs.ClaimChildren
+
+type SaveState = jobs.SaveState
+
+type ReadMail = jobs.ReadMail
+
+type ActorAttrs = jobs.ActorAttrs
+
+const JobSlept = jobs.JobSlept
+
+const JobMessagesRead = jobs.JobMessagesRead
+
+const JobMessageDelayed = jobs.JobMessageDelayed
+
+const JobStateSaved = jobs.JobStateSaved
+
+const JobChildrenClaimed = jobs.JobChildrenClaimed

@@ -9,7 +9,10 @@ import (
 	"time"
 )
 
-var _ ActorService = (*Client)(nil)
+var (
+	_ ActorService = (*Client)(nil)
+	_ StateService = (*Client)(nil)
+)
 
 // Actor returns the job whose token the client presents, or "" if it presents another kind.
 func (c *Client) Actor() JobID {
@@ -48,6 +51,9 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	if m.After != nil {
 		q.Set("after", strconv.FormatUint(*m.After, 10))
 	}
+	if m.Ends != nil {
+		q.Set("ends", strconv.FormatUint(*m.Ends, 10))
+	}
 	if m.WhileChildren {
 		q.Set("while_children", "true")
 	}
@@ -82,4 +88,19 @@ func (c *Client) DoneWithMail(ctx context.Context, id JobID, d MailDone) error {
 // Signal implements [ActorService].
 func (c *Client) Signal(ctx context.Context, id JobID, r SignalRequest) error {
 	return c.call(ctx, call{method: "POST", path: jobPath(id, "/signal"), body: r, mutates: true})
+}
+
+// SaveState implements [StateService].
+func (c *Client) SaveState(ctx context.Context, id JobID, s ActorState) error {
+	return c.call(ctx, call{method: "POST", path: jobPath(id, "/state"), body: s, mutates: true, repeatable: true})
+}
+
+// LoadState implements [StateService].
+func (c *Client) LoadState(ctx context.Context, id JobID) (ActorState, error) {
+	return fetch[ActorState](ctx, c, call{method: "GET", path: jobPath(id, "/state")})
+}
+
+// Ends implements [StateService].
+func (c *Client) Ends(ctx context.Context, id JobID, q EndQuery) (EndPage, error) {
+	return fetch[EndPage](ctx, c, call{method: "POST", path: jobPath(id, "/ends"), body: q, wait: min(q.Wait.D(), MaxWait), repeatable: true})
 }

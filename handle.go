@@ -90,37 +90,6 @@ func SpawnAll(ctx context.Context, s Service, subs []Submission) ([]*Handle, err
 	return handles, errors.Join(refused...)
 }
 
-// Ended yields jobs as they end, each once, and waits for all of them with one call at a
-// time. It sits out a restart of the control plane. An error is yielded once and ends
-// the sequence.
-func Ended(ctx context.Context, s Service, ids ...JobID) iter.Seq2[*Job, error] {
-	return func(yield func(*Job, error) bool) {
-		open := slices.Compact(slices.Sorted(slices.Values(ids)))
-		for len(open) > 0 {
-			var done []*Job
-			err := repeat(ctx, 0, true, func() (err error) {
-				done, err = s.WaitAny(ctx, open, MaxWait/2)
-				return err
-			})
-			if err == nil && len(done) == 0 {
-				err = ctx.Err()
-			}
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			for _, j := range done {
-				if !yield(j, nil) {
-					return
-				}
-			}
-			open = slices.DeleteFunc(open, func(id JobID) bool {
-				return slices.ContainsFunc(done, func(j *Job) bool { return j.ID == id })
-			})
-		}
-	}
-}
-
 // Attach returns a handle on a job that was submitted elsewhere. It asks nothing.
 func Attach(s Service, id JobID) *Handle { return &Handle{service: s, id: id} }
 

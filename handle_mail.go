@@ -58,6 +58,12 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 	if _, limited := ctx.Deadline(); !limited {
 		return Errorf(CodeInvalid, "Ask needs a context with a deadline")
 	}
+	var m Outgoing
+	for _, option := range options {
+		if option(&m); m.Delay > 0 {
+			return Errorf(CodeInvalid, "Ask cannot delay a message")
+		}
+	}
 	sent, err := h.send(ctx, body, options)
 	if err != nil {
 		return err

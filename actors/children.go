@@ -6,10 +6,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 )
 
 // submitChildren is Submit for an actor. The rules of the tree refuse the call as a whole.
-func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs []admission.Submission, create creator) ([]entropy.SubmitResult, error) {
+func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs []admission.Submission, create creator) (results []entropy.SubmitResult, err error) {
+	names, err := s.claimChildren(ctx, by, subs)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { s.forgetRefused(ctx, by, names, results, err) }()
 	total := 0
 	for i := range subs {
 		total += jobsIn(&subs[i])
@@ -18,7 +24,10 @@ func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs
 	if err != nil {
 		return nil, err
 	}
-	results, err := s.submitUnknown(ctx, by, subs, create)
+	known, err := s.knownChildren(ctx, by, subs, names)
+	if err == nil {
+		results, err = submitUnknown(ctx, by, subs, known, create)
+	}
 	created, sure := 0, entropy.ErrorCode(err) != entropy.CodeUnknown
 	for i, r := range results {
 		if sure = sure && entropy.ErrorCode(r.Err()) != entropy.CodeUnknown; r.Created {
@@ -31,11 +40,8 @@ func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs
 
 // submitUnknown submits the children whose keys are new. A known key names its child whatever
 // the spec is now, because a spec may vary between attempts.
-func (s *System) submitUnknown(ctx context.Context, by *admission.Request, subs []admission.Submission, create creator) ([]entropy.SubmitResult, error) {
-	known, err := s.knownChildren(ctx, by, subs)
-	if err != nil {
-		return nil, err
-	}
+func submitUnknown(ctx context.Context, by *admission.Request, subs []admission.Submission, known []entropy.JobID,
+	create creator) (_ []entropy.SubmitResult, err error) {
 	var rest []admission.Submission
 	for i := range subs {
 		if known[i] == "" {
@@ -57,11 +63,11 @@ func (s *System) submitUnknown(ctx context.Context, by *admission.Request, subs 
 	return results, nil
 }
 
-// knownChildren returns, for each submission, the existing child with its key, or "".
-func (s *System) knownChildren(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]entropy.JobID, error) {
+// knownChildren returns, for each submission, the existing child with its key or its claim, or "".
+func (s *System) knownChildren(ctx context.Context, by *admission.Request, subs []admission.Submission, names []claims.Named) ([]entropy.JobID, error) {
 	ids := make([]entropy.JobID, len(subs))
 	for i := range subs {
-		if subs[i].IdempotencyKey != "" {
+		if subs[i].IdempotencyKey != "" || names[i].Known {
 			ids[i], _, _ = s.submissionID(&subs[i].Submission, by.Scope()) // submit reports an invalid key
 		}
 	}

@@ -10,19 +10,22 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// reaper cancels the descendants of actors that were canceled or have failed. It checks an actor
-// when that happens, whenever the actor gets a descendant, and at the start. So it stores
-// nothing, and a child that is committed just after the cancel does not escape.
+// reaper passes ends through job trees: it cancels the descendants of actors that were canceled or
+// have failed, and wakes the sleeping parents of children that have ended. It checks an actor when
+// it or its family changes, and at the start. So it stores nothing, and misses nothing.
 type reaper struct {
 	s    *System
 	busy map[entropy.JobID]bool // actors that are being checked; true: check again afterwards
 }
 
 type (
-	checkActors  []entropy.JobID
-	checkedActor struct {
+	findSleepers    struct{}
+	checkActors     []entropy.JobID
+	checkedSleepers struct{ err error }
+	checkedActor    struct {
 		id  entropy.JobID
 		err error
 	}
@@ -34,13 +37,21 @@ func (r *reaper) Receive(c *es.Context) {
 	case es.Started:
 		r.busy = map[entropy.JobID]bool{}
 		r.check(c, r.s.trees.lenders())
+		c.Go(r.wakeSleepers)
+	case findSleepers:
+		c.Go(r.wakeSleepers)
+	case checkedSleepers:
+		if m.err != nil && !r.s.closing.Load() {
+			r.s.cfg.Logger.Warn("cannot check the sleeping actors; retrying later", "error", m.err)
+			c.After(rewake, findSleepers{})
+		}
 	case checkActors:
 		r.check(c, m)
 	case checkedActor:
 		again := r.busy[m.id]
 		delete(r.busy, m.id)
 		if m.err != nil && !r.s.closing.Load() {
-			r.s.cfg.Logger.Warn("cannot cancel the descendants of a job; retrying later", "job", m.id, "error", m.err)
+			r.s.cfg.Logger.Warn("cannot wake an actor or cancel its descendants; retrying later", "job", m.id, "error", m.err)
 			c.After(rewake, checkActors{m.id})
 		} else if again {
 			r.check(c, checkActors{m.id})
@@ -52,16 +63,43 @@ func (r *reaper) check(c *es.Context, ids []entropy.JobID) {
 	for _, id := range ids {
 		_, running := r.busy[id]
 		if r.busy[id] = running; !running {
-			c.Go(func() any { return checkedActor{id, r.s.cancelDescendants(id)} })
+			c.Go(func() any { return checkedActor{id, r.s.checkActor(id)} })
 		}
 	}
 }
 
-// cancelDescendants cancels an actor's descendants if its state calls for that.
-func (s *System) cancelDescendants(id entropy.JobID) error {
+// wakeSleepers wakes the actors whose children ended just before the control plane stopped.
+func (r *reaper) wakeSleepers() any {
+	for j, err := range pages.Jobs(context.Background(), r.s.cfg.Journal.Jobs, entropy.JobFilter{States: []entropy.State{entropy.Scheduled}, OmitEnv: true}) {
+		if err == nil && j.Sleeping() {
+			err = r.s.wakeParent(j)
+		}
+		if err != nil || r.s.closing.Load() {
+			return checkedSleepers{err}
+		}
+	}
+	return checkedSleepers{}
+}
+
+// wakeParent wakes a sleeping actor if a child has ended.
+func (s *System) wakeParent(j *entropy.Job) error {
+	ctx, stop := context.WithTimeout(context.Background(), decideWithin)
+	defer stop()
+	seq, err := s.ends.Waking(ctx, j)
+	if seq != 0 {
+		_, err = s.jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.Wake{ChildEnded: seq}})
+	}
+	return err
+}
+
+// checkActor wakes an actor or cancels its descendants, if its state calls for that.
+func (s *System) checkActor(id entropy.JobID) error {
 	actor, err := s.cfg.Journal.Job(context.Background(), id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned, or lost in a repair
 		return nil
+	}
+	if err == nil && actor.Sleeping() {
+		return s.wakeParent(actor)
 	}
 	if err != nil || !actor.EndsDescendants() {
 		return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -15,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // Submit implements entropy.Service.
@@ -182,12 +182,7 @@ func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 // taken for new without looking: a repeat that comes so soon is found out by the
 // journal, which then makes its actor look.
 func madeJustNow(id string, now time.Time) bool {
-	if len(id) != 36 || id[14] != '7' {
-		return false
-	}
-	ms, err := strconv.ParseInt(id[:8]+id[9:13], 16, 64)
-	age := now.UnixMilli() - ms
-	return err == nil && -1000 < age && age < 1000
+	return now.Sub(childkey.Generated(id)).Abs() < time.Second
 }
 
 // Job implements entropy.Service.

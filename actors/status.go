@@ -84,7 +84,7 @@ func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 	}
 	add(pending-queued, entropy.Pending, entropy.HurdleHeld, "held until released")
 	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to finish")
-	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time")
+	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time, or sleeping")
 	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
 	for _, r := range s.lazyArrays.all() {
 		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)

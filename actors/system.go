@@ -306,7 +306,8 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		}
 		s.jobs.Tell(string(j.ID), revive)
 		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // it would skip the messages that reuse lost numbers
-			s.jobs.Tell(string(j.ID), &job.Command{Cmd: entropy.Requeue{Message: "because a restore or promotion may have lost its messages and children"}})
+			s.jobs.Tell(string(j.ID), &job.Command{Cmd: entropy.Requeue{Restored: true,
+				Message: "because a restore or promotion may have lost its messages and children"}})
 		}
 		return nil
 	})

@@ -115,7 +115,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		before, _ := batch[i].Before.(*entropy.Job)
 		s.newMembers.changed(j, batch[i].Events)
 		s.followJob(before, j)
-		s.followTree(&news, before, j)
+		s.followTree(&news, before, j, batch[i].Events)
 		s.noteLoss(before, j)
 		needsMembers = s.lazyArrays.jobChanged(before, j) || needsMembers
 		if scheduler.Concerns(before, j) {

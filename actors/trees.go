@@ -47,7 +47,7 @@ type family struct {
 // treeNews is what one commit has changed about trees.
 type treeNews struct {
 	loans []scheduler.Loan
-	check []entropy.JobID // actors whose descendants may have to be canceled
+	check []entropy.JobID // actors whose descendants may have to be canceled, or that may have to wake
 }
 
 func (s *System) loadTrees(ctx context.Context) error {
@@ -62,10 +62,11 @@ func (s *System) loadTrees(ctx context.Context) error {
 }
 
 // followTree follows a committed change of a job.
-func (s *System) followTree(news *treeNews, before, j *entropy.Job) {
+func (s *System) followTree(news *treeNews, before, j *entropy.Job, events []entropy.Event) {
 	if !j.Spec.Actor && len(j.Ancestors()) == 0 {
 		return
 	}
+	s.ends.Follow(j, events)
 	if childless := s.trees.changed(news, before, j); childless {
 		s.bell.Ring(mail.Key(j.Parent()))
 	}
@@ -83,7 +84,7 @@ func (t *trees) changed(news *treeNews, before, j *entropy.Job) (childless bool)
 	} else {
 		delete(t.leased, j.ID)
 	}
-	if j.EndsDescendants() && t.below[j.ID] != nil && (before == nil || !before.EndsDescendants()) {
+	if j.EndsDescendants() && t.below[j.ID] != nil && (before == nil || !before.EndsDescendants()) || j.Sleeping() {
 		news.check = append(news.check, j.ID)
 	}
 	switch known := t.lineage[j.ID] != nil; {
@@ -95,6 +96,9 @@ func (t *trees) changed(news *treeNews, before, j *entropy.Job) (childless bool)
 		t.add(j, news)
 		news.check = append(news.check, j.Ancestors()...) // one may have been canceled just before
 	case known && j.State.Terminal():
+		if !t.leased[j.Parent()] {
+			news.check = append(news.check, j.Parent())
+		}
 		return t.remove(j, news)
 	case known && j.CancelRequested:
 		t.add(j, news)
@@ -149,6 +153,13 @@ func (t *trees) unfinished(id entropy.JobID) (children, descendants int) {
 		return f.children, len(f.descendants)
 	}
 	return 0, 0
+}
+
+// isOpen reports whether a job is an unfinished descendant of an actor.
+func (t *trees) isOpen(actor, id entropy.JobID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.lineage[id] != nil && slices.Contains(t.lineage[id].Ancestors, actor)
 }
 
 // uncanceled returns an actor's unfinished descendants that were not asked to cancel, by ID.

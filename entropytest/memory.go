@@ -26,6 +26,7 @@ type services interface {
 	entropy.Service
 	entropy.WorkerService
 	entropy.ActorService
+	entropy.StateService
 	entropy.ScheduleUpdater
 }
 

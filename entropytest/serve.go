@@ -171,3 +171,16 @@ func (l actorLab) Reply(ctx context.Context, id entropy.JobID, number uint64, r 
 func (l actorLab) DoneWithMail(ctx context.Context, id entropy.JobID, d entropy.MailDone) error {
 	return l.Memory.DoneWithMail(entropy.WithPrincipal(ctx, l.who), id, d)
 }
+
+// Receive implements entropy.ActorService.
+func (l actorLab) Receive(ctx context.Context, q entropy.MailQuery) (entropy.MailPage, error) {
+	return l.Memory.Receive(entropy.WithPrincipal(ctx, l.who), q)
+}
+
+// SaveState implements entropy.StateService.
+func (l actorLab) SaveState(ctx context.Context, id entropy.JobID, s entropy.ActorState) error {
+	return l.Memory.SaveState(entropy.WithPrincipal(ctx, l.who), id, s)
+}
+
+// Actor is like [entropy.Client.Actor].
+func (l actorLab) Actor() entropy.JobID { return entropy.JobID(l.who.Name) }

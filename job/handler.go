@@ -72,6 +72,7 @@ type Run struct {
 	Own          Lab // uses an actor's token; nil in other jobs. See [Run.Lab]
 
 	received atomic.Pointer[uint64] // number of the last message that Receive yielded
+	ends     atomic.Pointer[uint64] // position of the last end that it yielded; nil unless it was asked for ends
 	mu       sync.Mutex
 	children map[string]int64 // how often equal work was asked for
 	counters string           // of a command: the prefix of the files that count instead, for all its processes

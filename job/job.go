@@ -74,11 +74,16 @@ type Option func(*request)
 type request struct {
 	entropy.Submission
 	unique *period
+	keys   []string
 }
 
 // Once makes a repeated call return the job of the first: of one key there is one job. It
-// is remembered for a day after the job has ended. The same key with other work is refused.
+// is remembered for a day after the job has ended. The same key with other work is refused,
+// except in an actor, which gets the child that has the key.
 func Once(key string) Option { return func(r *request) { r.IdempotencyKey = key } }
+
+// Keys is [Once] for [Kind.StartAll]: it has one key for each input.
+func Keys(keys ...string) Option { return func(r *request) { r.keys = keys } }
 
 // With changes the job's spec: its timeouts, retries, resources, inputs or variables.
 func With(change func(*Spec)) Option { return func(r *request) { change(&r.Spec) } }
@@ -100,6 +105,11 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 		r := request{Submission: entropy.Submission{Spec: spec}}
 		for _, option := range options {
 			option(&r)
+		}
+		if len(r.keys) == len(specs) {
+			r.IdempotencyKey = r.keys[i]
+		} else if r.keys != nil {
+			return make([]*Handle, len(specs)), entropy.Errorf(entropy.CodeInvalid, "there are %d keys for %d jobs", len(r.keys), len(specs))
 		}
 		if r.unique != nil {
 			r.IdempotencyKey = r.unique.key(&r.Spec)

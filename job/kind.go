@@ -100,7 +100,7 @@ type Done[Out any] struct {
 
 // Each yields the end of every call, in the order in which they end. It waits for all of
 // them with one request at a time. When ctx ends, or the fabric cannot be asked, those
-// that are left have that as their error.
+// that are left have that as their error. Every attempt of an actor gets the same order.
 func Each[Out any](ctx context.Context, lab Lab, calls []*Call[Out]) iter.Seq[Done[Out]] {
 	return func(yield func(Done[Out]) bool) {
 		open := map[ID][]int{} // the calls of a job: several where they share a key

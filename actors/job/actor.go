@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 )
 
 // Journal is what the actor needs of the journal.
@@ -82,8 +83,9 @@ type Actor struct {
 	timer      *time.Timer
 	presumed   map[entropy.AssignmentID]entropy.EndLease // see presume
 
-	several several    // of a job on several hosts
-	mail    *mailIndex // nil until it is needed
+	several several       // of a job on several hosts
+	mail    *mailIndex    // nil until it is needed
+	claims  *claims.Table // likewise
 
 	unsure bool // the state could not be read or its last change is unknown: stay, and look again
 }
@@ -106,8 +108,10 @@ func (a *Actor) Receive(c *es.Context) {
 		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
 			a.onCommand(c, m)
 		}
-	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail:
+	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, entropy.SaveState:
 		a.onMail(c, m)
+	case *claims.Claim:
+		a.onClaim(c, m)
 	case *es.Resumed:
 		a.onAppended(c, m.Err)
 	case *Offer:
@@ -237,7 +241,7 @@ func (a *Actor) load() error {
 	j, err := a.cfg.Journal.Job(context.Background(), a.id)
 	switch {
 	case err == nil:
-		a.job = j
+		a.job, a.claims = j, nil
 	case entropy.ErrorCode(err) == entropy.CodeNotFound:
 		a.job = &entropy.Job{ID: a.id}
 	default:

@@ -1,8 +1,10 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
@@ -10,7 +12,7 @@ import (
 
 // FindMail asks where messages are stored. The answer is a [*FoundMail].
 type FindMail struct {
-	After *uint64 // nil means the mailbox's Done
+	After *uint64 // nil means the last that is done or saved
 	Limit int
 }
 
@@ -33,10 +35,12 @@ const (
 	mailPiece = 256
 )
 
-// mailIndex locates a job's newest messages among its events. It covers entropy.MaxMailbox
-// messages, and so all that are not done. It is built when it is first needed.
+// mailIndex locates a job's newest messages among its events. It covers all that are not done.
+// It is extended backward as needed, up to entropy.MaxMailbox messages.
 type mailIndex struct {
-	version  uint64 // of the job
+	version  uint64    // of the job
+	unseen   uint64    // the events up to this version were not read
+	since    time.Time // of the oldest that was
 	messages map[uint64]mailEntry
 	keys     map[string]uint64 // message numbers
 }
@@ -45,6 +49,7 @@ type mailEntry struct {
 	version, reply uint64 // of the events; 0: there is none
 	bytes          int64
 	key            string
+	rejected       bool
 }
 
 // note adds an event. A reply may be noted before its message.
@@ -55,7 +60,7 @@ func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
 	}
 	entry := x.messages[m.Number]
 	if e.Type == entropy.JobMessageReplied {
-		entry.reply = version
+		entry.reply, entry.rejected = min(version, cmp.Or(entry.reply, version)), entry.rejected || m.Rejected != ""
 	} else {
 		entry.version, entry.bytes, entry.key = version, m.Bytes, m.Key
 		if m.Key != "" {
@@ -65,8 +70,11 @@ func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
 	x.messages[m.Number] = entry
 }
 
-// followMail keeps the index, if there is one, in line with a committed decision.
+// followMail keeps the indexes that exist in line with a committed decision.
 func (a *Actor) followMail(events []entropy.JobEvent) {
+	for i := 0; i < len(events) && a.claims != nil; i++ {
+		a.claims.Apply(&events[i])
+	}
 	x := a.mail
 	if x == nil || x.version+uint64(len(events)) != a.job.Version {
 		a.mail = nil
@@ -83,8 +91,8 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 	}
 }
 
-// loadMail loads the job and its index, reading its events from the newest backward.
-func (a *Actor) loadMail(c *es.Context) error {
+// loadMail loads the job, and as much of its index as a message to the actor needs.
+func (a *Actor) loadMail(c *es.Context, message any) error {
 	a.forgetAbsence()
 	if err := a.reload(c); err != nil {
 		return err
@@ -92,34 +100,59 @@ func (a *Actor) loadMail(c *es.Context) error {
 	if a.job.FilesDeletedAt != nil && a.job.Mailbox != nil {
 		return entropy.Errorf(entropy.CodeConflict, "job %s has finished, and its messages were deleted with its files", a.id)
 	}
-	if err := a.job.CheckMailbox(); err != nil || a.mail != nil && a.mail.version == a.job.Version {
+	if err := a.job.CheckMailbox(); err != nil {
 		return err
 	}
-	x := &mailIndex{version: a.job.Version, messages: map[uint64]mailEntry{}, keys: map[string]uint64{}}
-	newest := a.job.Mail().Last
+	if v := a.job.Version; a.mail == nil || a.mail.version != v {
+		a.mail = &mailIndex{version: v, unseen: v, since: a.cfg.Now(), messages: map[uint64]mailEntry{}, keys: map[string]uint64{}}
+	}
+	var err error
+	first := a.job.Mail().Done + 1
+	switch m := message.(type) {
+	case FindReply:
+		first = min(first, m.Number)
+	case entropy.ReplyToMail:
+		first = min(first, m.Number)
+	case entropy.PutMail:
+		if m.Key != "" {
+			err = a.extendMail(0, m.KeySince)
+		}
+	case entropy.SaveState:
+		err = a.prepareClaims(c, m.AssignmentID)
+	}
+	return cmp.Or(err, a.extendMail(first, time.Time{}))
+}
+
+// extendMail reads events from the newest backward, until the index has a message or reaches a time.
+func (a *Actor) extendMail(first uint64, since time.Time) error {
+	x, newest := a.mail, a.job.Mail().Last
 	oldest := newest - min(newest, entropy.MaxMailbox) + 1
-	for last := x.version; newest > 0 && last > 0 && x.messages[oldest].version == 0; last -= min(last, mailPiece) {
-		events, err := a.cfg.Events(context.Background(), a.id, last-min(last, mailPiece)+1, last)
+	for first = max(first, oldest); first <= newest && x.unseen > 0 && x.messages[first].version == 0 && x.since.After(since); {
+		rest := x.unseen - min(x.unseen, mailPiece)
+		events, err := a.cfg.Events(context.Background(), a.id, rest+1, x.unseen)
 		if err != nil {
 			return err
 		}
 		for _, raw := range slices.Backward(events) {
+			if x.since = raw.TS; raw.Type != entropy.JobMessageReceived && raw.Type != entropy.JobMessageReplied {
+				continue
+			}
 			e, err := entropy.DecodeJobEvent(raw)
 			if err != nil {
 				return err
 			}
-			if m := e.Attrs.Mail; m != nil && m.Number >= oldest {
+			if e.Attrs.Mail.Number >= oldest {
 				x.note(&e, raw.Version)
 			}
 		}
+		x.unseen = rest
 	}
-	a.mail = x
 	return nil
 }
 
 // onMail handles a message that concerns the mailbox.
 func (a *Actor) onMail(c *es.Context, message any) {
-	if err := a.loadMail(c); err != nil {
+	if err := a.loadMail(c, message); err != nil {
 		c.Reply(nil, err)
 		return
 	}
@@ -140,36 +173,56 @@ func (a *Actor) onMail(c *es.Context, message any) {
 			c.Reply(Repeated{number, a.mail.messages[number].version}, nil)
 			return
 		}
+		for _, t := range a.job.ActorRecord().Timers {
+			if t.Key == m.Key && m.Key != "" {
+				c.Reply(Repeated{Version: t.Version}, nil)
+				return
+			}
+		}
 		if m.Body == nil {
 			c.Reply(nil, nil)
 			return
 		}
 		cmd = m
 	case entropy.ReplyToMail:
-		m.Replied = a.mail.messages[m.Number].reply != 0
+		entry := a.mail.messages[m.Number]
+		m.Replied = entry.rejected || entry.reply != 0 && m.Reject == ""
 		cmd = m
 	case entropy.FinishMail:
-		box := a.job.Mail()
-		for number := box.Done + 1; number <= min(m.Through, box.Last); number++ {
-			m.Bytes += a.mail.messages[number].bytes
-		}
-		cmd = m
+		cmd = a.informDone(m)
+	case entropy.SaveState:
+		cmd = a.informSave(m)
 	}
 	// The command depends on the index, so it must not be decided again after a conflict.
 	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, out *Outcome, err error) { c.Reply(out, err) }})
 }
 
+// informDone adds the size of the messages that a command gives up.
+func (a *Actor) informDone(m entropy.FinishMail) entropy.FinishMail {
+	box := a.job.Mail()
+	for number := box.Done + 1; number <= min(m.Through, box.Last); number++ {
+		m.Bytes += a.mail.messages[number].bytes
+	}
+	return m
+}
+
 func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 	box, found := a.job.Mail(), &FoundMail{Job: a.job}
-	after := box.Done
+	record := a.job.ActorRecord()
+	after := max(box.Done, record.Through)
 	if m.After != nil {
 		after = *m.After
+	}
+	for after < box.Done && a.mail.messages[after+1].rejected {
+		after++
 	}
 	switch {
 	case after < box.Done:
 		return nil, entropy.Errorf(entropy.CodeConflict,
 			"job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
 	case after > box.Last && a.job.PreemptRequested: // after a restore; an error could make the attempt end as a success
+	case after > box.Last && record.Restored != nil: // it keeps its position elsewhere; the messages since the restore are new to it
+		after = max(*record.Restored, box.Done)
 	case after > box.Last: // as with the checkpoint of another job: later messages would be skipped
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
 	}
@@ -179,7 +232,9 @@ func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 		if entry.version == 0 {
 			return nil, entropy.Errorf(entropy.CodeInternal, "message %d of job %s is missing from the journal", number, a.id)
 		}
-		found.Versions, size = append(found.Versions, entry.version), size+entry.bytes
+		if !entry.rejected {
+			found.Versions, size = append(found.Versions, entry.version), size+entry.bytes
+		}
 	}
 	return found, nil
 }

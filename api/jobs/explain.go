@@ -103,10 +103,16 @@ func (j *Job) Explain(now time.Time) Explanation {
 	if a := j.shown(); a != nil {
 		x.Notes = a.Notes
 	}
+	x.Notes = append(j.ActorNotes(), x.Notes...)
 	return x
 }
 
 func (j *Job) explainScheduled(add func(code, fix, format string, args ...any), now time.Time) {
+	if at := j.nextTimer(); j.Sleeping() && at.IsZero() {
+		add(HurdleNotBefore, "", "it sleeps until a message arrives or a child ends")
+	} else if j.Sleeping() {
+		add(HurdleNotBefore, "", "it sleeps until a message arrives or a child ends; its next timer is due at %s", plain.Stamp(at))
+	}
 	if j.Blocked {
 		add(HurdleDependency, "entropy explain "+string(j.Spec.After[0].Job), "it is waiting for %s", dependencies(j.Spec.After))
 	}

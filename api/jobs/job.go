@@ -158,8 +158,9 @@ type Job struct {
 	SpecHash  string     `json:"spec_hash"`         // see SpecHash
 	Principal string     `json:"principal,omitempty"`
 
-	Lineage *Lineage `json:"lineage,omitempty"` // nil unless a job submitted it
-	Mailbox *Mailbox `json:"mailbox,omitempty"` // nil before its first message
+	Lineage *Lineage     `json:"lineage,omitempty"` // nil unless a job submitted it
+	Mailbox *Mailbox     `json:"mailbox,omitempty"` // nil before its first message
+	Actor   *ActorRecord `json:"actor,omitempty"`
 
 	Array    *ArraySummary `json:"-"`                  // only of the job that stands for an array; see Array.Job
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
@@ -411,6 +412,7 @@ type jobJSON struct {
 	Parent          core.JobID         `json:"parent,omitempty"`
 	Ancestors       []core.JobID       `json:"ancestors,omitempty"`
 	Mailbox         *Mailbox           `json:"mailbox,omitempty"`
+	Actor           *ActorRecord       `json:"actor,omitempty"`
 	Spec            *JobSpec           `json:"spec"`
 }
 
@@ -429,7 +431,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
 		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
 		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt, Expected: j.Expected,
-		Parent: j.Parent(), Ancestors: j.Ancestors(), Mailbox: j.Mailbox,
+		Parent: j.Parent(), Ancestors: j.Ancestors(), Mailbox: j.Mailbox, Actor: j.Actor,
 	}
 	if a := j.shown(); a != nil {
 		v.AssignmentID, v.WorkerID = plain.Nullable(a.AssignmentID), plain.Nullable(a.WorkerID)
@@ -453,7 +455,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
 		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt, Expected: v.Expected,
 	}
-	if j.Mailbox = v.Mailbox; v.Parent != "" {
+	if j.Mailbox, j.Actor = v.Mailbox, v.Actor; v.Parent != "" {
 		j.Lineage = &Lineage{v.Parent, v.Ancestors}
 	}
 	if v.Spec != nil {

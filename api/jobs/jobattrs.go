@@ -51,6 +51,7 @@ type JobAttrs struct {
 	Inherited    []Checkpoint      `json:"inherited,omitempty"` // submitted: those of the job that it resumes
 	Lineage      *Lineage          `json:"lineage,omitempty"`   // submitted
 	Mail         *MailAttrs        `json:"mail,omitempty"`
+	Actor        *ActorAttrs       `json:"actor,omitempty"`
 	Outcome      Outcome           `json:"outcome,omitempty"` // evidence: what the worker said
 	Answer       Verdict           `json:"answer,omitempty"`  // evidence: what it was told
 }

@@ -7,7 +7,7 @@ type State string
 
 // The states of a job.
 const (
-	Scheduled State = "scheduled" // waits for its time or for another job
+	Scheduled State = "scheduled" // waits for its time or for another job, or is an actor that sleeps
 	Pending   State = "pending"   // ready, waits for a worker
 	Assigned  State = "assigned"  // a worker holds a lease and has not yet ACKed; see Job.Granted
 	Running   State = "running"   // the worker ACKed
@@ -38,6 +38,7 @@ const (
 	JobPreempted     = "job.preempted"
 	JobRequeued      = "job.requeued"
 	JobSnoozed       = "job.snoozed"
+	JobSlept         = "job.slept"
 	JobSucceeded     = "job.succeeded"
 	JobFailed        = "job.failed"
 	JobCanceled      = "job.canceled"
@@ -58,6 +59,10 @@ const (
 	JobMessageReceived = "job.message_received" // a message was stored in its mailbox
 	JobMessageReplied  = "job.message_replied"
 	JobMessagesDone    = "job.messages_done" // it gave up the messages through a number
+	JobMessagesRead    = "job.messages_read" // it has received the messages through a number
+	JobMessageDelayed  = "job.message_delayed"
+	JobStateSaved      = "job.state_saved"
+	JobChildrenClaimed = "job.children_claimed"
 	JobSignalRequested = "job.signal_requested"
 
 	JobMemberEnded = "job.member_ended" // of a job on several hosts: one of its members ended or was lost

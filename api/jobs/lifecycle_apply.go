@@ -55,6 +55,9 @@ func (j *Job) Apply(e JobEvent) error {
 	} else {
 		j.apply(&e)
 	}
+	if j.Actor != nil || e.Attrs.Actor != nil {
+		j.applyActor(&e)
+	}
 	j.State = next
 	j.Version++
 	return nil
@@ -83,11 +86,11 @@ func (j *Job) admits(e *JobEvent) error {
 		if m := j.LiveMember(id); m == nil || m.End != "" {
 			return fmt.Errorf("job %s: event %s names assignment %q, which is not a live member", j.ID, e.Type, id)
 		}
-	case JobMessageReceived, JobMessageReplied, JobMessagesDone:
+	case JobMessageReceived, JobMessageReplied, JobMessagesDone, JobMessageDelayed, JobMessagesRead, JobStateSaved:
 		if e.Attrs.Mail == nil {
 			return fmt.Errorf("job %s: event %s names no message", j.ID, e.Type)
 		}
-	case JobStarted, JobReleased, JobLost, JobAttemptFailed, JobPreempted, JobPreemptRequested, JobSnoozed:
+	case JobStarted, JobReleased, JobLost, JobAttemptFailed, JobPreempted, JobPreemptRequested, JobSnoozed, JobSlept:
 		if j.Lease == nil || j.Lease.AssignmentID != id {
 			return fmt.Errorf("job %s: event %s names assignment %q, which holds no lease", j.ID, e.Type, id)
 		}
@@ -146,7 +149,9 @@ func (j *Job) apply(e *JobEvent) {
 	case JobSnoozed:
 		j.endAttempt(e, EndSnoozed)
 		j.RetryAt, j.Message = a.RetryAt, ""
-	case JobMessageReceived, JobMessageReplied, JobMessagesDone:
+	case JobSlept:
+		j.applySlept(e)
+	case JobMessageReceived, JobMessageReplied, JobMessagesDone, JobMessageDelayed, JobStateSaved:
 		j.applyMail(e)
 	case JobRequeued:
 		j.RetryAt = nil
@@ -417,9 +422,10 @@ func (j *Job) WakeAt() time.Time {
 		return at
 	}
 	sooner(plain.Value(j.Spec.NotAfter))
+	sooner(j.nextTimer())
 	switch j.State {
 	case Scheduled:
-		if !j.Blocked {
+		if !j.Blocked && !j.Sleeping() {
 			sooner(plain.Value(j.Spec.NotBefore))
 		}
 	case Retrying:

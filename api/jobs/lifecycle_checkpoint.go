@@ -83,6 +83,7 @@ func (j *Job) MayCheckpoint(id core.AssignmentID, w core.WorkerID, size int64) e
 			WithHint("save less, or submit the job with a larger checkpoint.max_size")
 	case t.AssignmentID != id && !j.Spec.Checkpoint.Shards:
 		return core.Errorf(core.CodeInvalid, "only member 0 saves checkpoints for job %s; use --checkpoint-shards to let each member save its own", j.ID)
+	case j.ActorRecord().Stale: // it may name messages that were lost
 	case j.Holds(id) && j.Lease.Acked:
 		return nil
 	case j.Holds(id) || j.canReturn(t):

@@ -120,6 +120,13 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 		return accepted(one(JobSucceeded, now, c.success(a)))
 	case c.Outcome == OutcomeStopped:
 		return accepted(c.stopped(j, a, now))
+	case j.ActorRecord().Stale: // its calls were refused
+		a.Reason = ReasonPreempt
+		return accepted(one(JobPreempted, now, a))
+	case c.blamesMessage(j) && !c.snoozes(j):
+		return accepted(j.rejectMessage(a, now))
+	case c.snoozes(j) && j.ActorRecord().WakeAfter != nil:
+		return accepted(j.sleep(a, now))
 	case c.snoozes(j):
 		return accepted(one(JobSnoozed, now, c.snoozed(a, now)))
 	case c.Reason == ReasonWorkerError:

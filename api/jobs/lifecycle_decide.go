@@ -29,7 +29,11 @@ type Decision struct {
 // clone of j they are all accepted. A refusal is an *[core.Error].
 func (j *Job) Decide(cmd JobCommand, now time.Time) (Decision, error) {
 	// What is recorded must read back equal, so the clock is cut to what is stored.
-	return cmd.decide(j, now.UTC().Truncate(time.Millisecond))
+	d, err := cmd.decide(j, now.UTC().Truncate(time.Millisecond))
+	if j.Mailbox != nil {
+		j.countUnread(d.Events)
+	}
+	return d, err
 }
 
 // Next returns the job after the decision's events, leaving j as it is.
@@ -262,12 +266,19 @@ type Wake struct {
 	// Silence is for how long the worker of a lost job has been silent while the control
 	// plane listened, or 0 when it is heard. See [Job.ReassignAt].
 	Silence time.Duration
+
+	ChildEnded uint64 // the Mail.Seq of the newest end of a child, if known
 }
 
 func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
-	if !due(j.WakeAt()) {
+	switch {
+	case j.Sleeping() && c.ChildEnded > *j.Actor.WakeAfter:
+		return j.awake(Decision{}, now), nil
+	case !due(j.WakeAt()), due(j.nextTimer()) && c.Unsettled:
 		return Decision{}, nil
+	case due(j.nextTimer()):
+		return j.fireTimers(now), nil
 	}
 	if due(plain.Value(j.Spec.NotAfter)) {
 		if c.Unsettled {

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
 // MailAttrs is what the events of a mailbox carry.
@@ -18,6 +19,9 @@ type MailAttrs struct {
 	Body   json.RawMessage `json:"body,omitempty"`
 	From   core.JobID      `json:"from,omitempty"`
 	Key    string          `json:"key,omitempty"` // a hash of the sender and its key
+
+	Delayed  uint64 `json:"delayed,omitempty"`  // version of the job.message_delayed that has the body and the sender
+	Rejected string `json:"rejected,omitempty"` // see MailReply.Reject
 }
 
 // CompactMail returns the body of a message or a reply as it is stored, or why it is refused.
@@ -62,7 +66,9 @@ type PutMail struct {
 	Body      json.RawMessage // see CompactMail
 	From      core.JobID
 	Principal string
-	Key       string // see MailAttrs
+	Key       string    // see MailAttrs
+	KeySince  time.Time // no older message can have the key
+	Delay     time.Duration
 }
 
 func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
@@ -73,13 +79,15 @@ func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case j.State.Terminal():
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already finished (%s); the message was not stored", j.ID, j.State)
-	case box.Last-box.Done >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
+	case box.Last-box.Done+uint64(len(j.ActorRecord().Timers)) >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
 		return Decision{}, core.Errorf(core.CodeConflict,
-			"the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must mark handled messages as done",
+			"the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must save its state or mark messages as done",
 			j.ID, box.Last-box.Done, box.Bytes, MaxMailbox, MaxMailboxBytes)
+	case c.Delay > 0:
+		return c.delay(j, now)
 	}
-	return one(JobMessageReceived, now,
-		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), nil
+	return j.awake(one(JobMessageReceived, now,
+		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), now), nil
 }
 
 // ReplyToMail stores the running attempt's reply to a message.
@@ -87,7 +95,8 @@ type ReplyToMail struct {
 	AssignmentID core.AssignmentID
 	Number       uint64
 	Body         json.RawMessage // see CompactMail
-	Replied      bool            // the message has a reply already
+	Replied      bool            // the message has a reply already, or for a rejection, was rejected
+	Reject       string          // see MailReply
 }
 
 func (c ReplyToMail) decide(j *Job, now time.Time) (Decision, error) {
@@ -100,7 +109,8 @@ func (c ReplyToMail) decide(j *Job, now time.Time) (Decision, error) {
 	case c.Number <= j.Mail().Done:
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is done with message %d; reply to a message before marking it as done", j.ID, c.Number)
 	}
-	return one(JobMessageReplied, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Number, Bytes: int64(len(c.Body)), Body: c.Body}}), nil
+	return one(JobMessageReplied, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: new(ActorAttrs),
+		Mail: &MailAttrs{Number: c.Number, Bytes: int64(len(c.Body)), Body: c.Body, Rejected: plain.Cut(c.Reject)}}), nil
 }
 
 // FinishMail gives up the messages through a number.
@@ -128,6 +138,9 @@ func (j *Job) checkReader(id core.AssignmentID, number uint64) error {
 	if j.State != Running {
 		return core.Errorf(core.CodeConflict, "job %s is %s, not running", j.ID, j.State)
 	}
+	if j.ActorRecord().Stale {
+		return core.Errorf(core.CodeSuperseded, "job %s is being restarted, because a restore may have lost messages that this attempt has received", j.ID)
+	}
 	if number > j.Mail().Last {
 		return core.Errorf(core.CodeNotFound, "job %s has no message %d; its newest is %d", j.ID, number, j.Mail().Last)
 	}
@@ -138,8 +151,12 @@ func (j *Job) applyMail(e *JobEvent) {
 	box, m := j.Mail(), e.Attrs.Mail
 	switch e.Type {
 	case JobMessageReceived:
-		box.Last, box.Bytes, box.Stored = m.Number, box.Bytes+m.Bytes, box.Stored+m.Bytes
-	case JobMessageReplied:
+		if box.Last = m.Number; m.Delayed == 0 {
+			box.Bytes, box.Stored = box.Bytes+m.Bytes, box.Stored+m.Bytes
+		}
+	case JobMessageDelayed:
+		box.Bytes, box.Stored = box.Bytes+m.Bytes, box.Stored+m.Bytes
+	case JobMessageReplied, JobStateSaved:
 		box.Stored += m.Bytes
 	case JobMessagesDone:
 		box.Done, box.Bytes = m.Number, box.Bytes-m.Bytes

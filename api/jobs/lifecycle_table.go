@@ -15,7 +15,7 @@ type Transition struct {
 var JobTransitions = []Transition{
 	{"", JobSubmitted, Scheduled, "its start time is in the future, or a dependency has not finished"},
 	{"", JobSubmitted, Pending, ""},
-	{Scheduled, JobEligible, Pending, "its start time has passed and its dependencies are met"},
+	{Scheduled, JobEligible, Pending, "its start time has passed and its dependencies are met, or its sleep is over"},
 	{Pending, JobAssigned, Assigned, "attempt += 1, fresh assignment, lease granted"},
 	{Assigned, JobStarted, Running, "the worker's ACK, or its report that a granted job has started"},
 	{Assigned, JobReleased, Pending, "no ACK in time, or the worker refused; a returned grant is no attempt"},
@@ -29,6 +29,7 @@ var JobTransitions = []Transition{
 	{Assigned, JobReattached, Running, "revokes the successor that was not ACKed"},
 	{Running, JobAttemptFailed, Retrying, "attempts remain"},
 	{Running, JobSnoozed, Retrying, "it asked to run again later; no attempt is spent"},
+	{Running, JobSlept, Scheduled, "an actor sleeps until a message or a child's end"},
 	{Running, JobPreempted, Pending, "the process tree is confirmed gone, or the lease has ended"},
 	{Retrying, JobRequeued, Pending, "the backoff is over"},
 
@@ -92,7 +93,16 @@ var JobTransitions = []Transition{
 	{Running, JobMessageReceived, Running, ""},
 	{Lost, JobMessageReceived, Lost, ""},
 	{Retrying, JobMessageReceived, Retrying, ""},
-	{Running, JobMessageReplied, Running, "the current attempt replied to a message"},
+	{Scheduled, JobMessageDelayed, Scheduled, "a message was stored for later"},
+	{Pending, JobMessageDelayed, Pending, ""},
+	{Assigned, JobMessageDelayed, Assigned, ""},
+	{Running, JobMessageDelayed, Running, ""},
+	{Lost, JobMessageDelayed, Lost, ""},
+	{Retrying, JobMessageDelayed, Retrying, ""},
+	{Running, JobMessagesRead, Running, "the current attempt confirmed messages"},
+	{Running, JobStateSaved, Running, "the current attempt saved its state"},
+	{Running, JobChildrenClaimed, Running, "the current attempt asked for children or delayed messages"},
+	{Running, JobMessageReplied, Running, "the current attempt replied to a message, or rejected it"},
 	{Running, JobMessagesDone, Running, "the current attempt gave up its oldest messages"},
 	{Running, JobSignalRequested, Running, "its worker is asked to signal it"},
 	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied"},
@@ -116,6 +126,7 @@ var JobEventTypes = []string{
 	JobCancelRequested, JobPreemptRequested, JobHeld, JobUnheld, JobReprioritized, JobUnblocked, JobLateFailure, JobEvidence,
 	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded, JobFilesDeleted,
 	JobSnoozed, JobMessageReceived, JobMessageReplied, JobMessagesDone, JobSignalRequested,
+	JobSlept, JobMessageDelayed, JobMessagesRead, JobStateSaved, JobChildrenClaimed,
 }
 
 var jobNext = func() plain.Moves[State] {

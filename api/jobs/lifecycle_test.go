@@ -118,7 +118,7 @@ func eventFor(typ string, j *jobs.Job) jobs.JobEvent {
 		e.Attrs.Late = typ == jobs.JobSucceeded && j.State != jobs.Running
 	case jobs.JobRetrying:
 		e.Attrs.RetryAt = &at
-	case jobs.JobMessageReceived, jobs.JobMessageReplied, jobs.JobMessagesDone:
+	case jobs.JobMessageReceived, jobs.JobMessageReplied, jobs.JobMessagesDone, jobs.JobMessageDelayed, jobs.JobMessagesRead, jobs.JobStateSaved:
 		e.Attrs.Mail = &jobs.MailAttrs{Number: 1}
 	}
 	return e

@@ -31,6 +31,9 @@ type Mail struct {
 	From   core.JobID      `json:"from,omitempty"` // the actor that sent it; "" if it came from outside
 	Sender string          `json:"sender"`         // the principal that sent it
 	SentAt time.Time       `json:"sent_at"`
+	Seq    uint64          `json:"seq,omitempty"` // its place in the journal
+	// Ended is set if this is no message, but the end of the child From; see MailQuery.Ends.
+	Ended State `json:"ended,omitempty"`
 }
 
 // Outgoing is a message to send.
@@ -39,6 +42,8 @@ type Outgoing struct {
 	// Key makes a repeat harmless: one sender's messages with one key to one job are one message.
 	// It is remembered for the job's newest MaxMailbox messages.
 	Key string `json:"key,omitempty"`
+	// Delay keeps the message out of the mailbox for so long. It gets its number only then.
+	Delay core.Duration `json:"delay,omitzero"`
 }
 
 // Sent is the answer to a message, which is stored by then.
@@ -50,15 +55,17 @@ type Sent struct {
 // MailQuery selects messages.
 type MailQuery struct {
 	JobID core.JobID
-	After *uint64       // the number to continue after; nil means Mailbox.Done
+	After *uint64       // the number to continue after; nil means the last that is done or saved
 	Limit int           // 0 means 100, at most MaxBatch
 	Wait  time.Duration // how long to wait for the first message
 
 	// WhileChildren ends the wait when the job has no unfinished child.
 	WhileChildren bool
+	// Ends adds the ends of children that follow this Mail.Seq, and that the saved state does not cover.
+	Ends *uint64
 }
 
-// MailPage is a run of messages without gaps.
+// MailPage is a run of messages. Only rejected ones are left out.
 type MailPage struct {
 	Messages []Mail `json:"messages"`
 	// Children counts the job's unfinished children just before the messages were read. If it is
@@ -69,6 +76,8 @@ type MailPage struct {
 // MailReply is the reply to a message.
 type MailReply struct {
 	Body json.RawMessage `json:"body,omitempty"` // nil: there is none yet
+	// Reject, in place of a body, says why the actor cannot handle the message. No attempt gets it again.
+	Reject string `json:"reject,omitempty"`
 }
 
 // MailDone gives up messages.
@@ -91,7 +100,7 @@ type ActorService interface {
 	// another body. CodeTooLarge.
 	Send(ctx context.Context, to core.JobID, m Outgoing) (Sent, error)
 	// Receive returns messages in order, and removes none. CodeConflict if it would have to
-	// skip messages that are done.
+	// skip messages that are done. With the job's token, it confirms those through After as read.
 	Receive(ctx context.Context, q MailQuery) (MailPage, error)
 	// Reply stores the reply to a message; the first reply counts. It needs the job's token.
 	Reply(ctx context.Context, id core.JobID, number uint64, r MailReply) error

@@ -3,6 +3,7 @@ package jobs_test
 import (
 	"encoding/json"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
@@ -37,7 +38,16 @@ func (r *randomJob) asActor() {
 // mail is a command about an actor's mailbox, or a signal.
 func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
 	body, box := json.RawMessage(`{"a":1}`), r.job.Mail()
-	switch r.pick(6) {
+	switch r.pick(11) {
+	case 6:
+		return jobs.ReadMail{AssignmentID: id, Through: box.Last}
+	case 7, 8:
+		return jobs.SaveState{AssignmentID: id, Value: body, Through: box.Last, Done: jobs.FinishMail{AssignmentID: id},
+			ActorAttrs: jobs.ActorAttrs{WakeAfter: oneOf(r, nil, new(uint64), new(uint64))}}
+	case 9:
+		return jobs.ClaimChildren{AssignmentID: id, ActorAttrs: jobs.ActorAttrs{Claims: []jobs.ChildClaim{{Request: "r", Name: "r"}}, Children: 1}}
+	case 5, 10:
+		return jobs.PutMail{Body: body, Principal: "admin:t", Delay: time.Second}
 	case 0, 3:
 		return jobs.ReplyToMail{AssignmentID: id, Number: box.Last + uint64(r.pick(5)/4), Body: body, Replied: r.pick(4) == 0}
 	case 1:

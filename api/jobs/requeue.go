@@ -22,6 +22,7 @@ type Requeuer interface {
 type Requeue struct {
 	Operation, Principal string
 	Message              string // starts with "because"; "" means that a user asked
+	Restored             bool   // the job is an actor whose mailbox may have been rolled back
 }
 
 // requeueMessage completes "stopped" in the message of the attempt.
@@ -42,7 +43,9 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID,
 		Cause: CauseRequeue, Message: cmp.Or(c.Message, requeueMessage), Operation: c.Operation, Principal: c.Principal})
-	d.Stop = ReasonPreempt
+	if d.Stop = ReasonPreempt; c.Restored {
+		d.Events[0].Attrs.Actor = new(ActorAttrs)
+	}
 	return d, nil
 }
 

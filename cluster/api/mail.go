@@ -52,6 +52,9 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 	if r.URL.Query().Has("after") {
 		m.After = new(uint64(q.number("after", 0, math.MaxInt64)))
 	}
+	if r.URL.Query().Has("ends") {
+		m.Ends = new(uint64(q.number("ends", 0, math.MaxInt64)))
+	}
 	if err := q.err(); err != nil {
 		return err
 	}
@@ -91,4 +94,38 @@ func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error
 		return err
 	}
 	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))
+}
+
+// withStates is withActors for a handler that needs Config.Actors to be an [entropy.StateService].
+func (s *Server) withStates(handle func(entropy.StateService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
+	return s.withActors(func(w *response, r *http.Request, id entropy.JobID) error {
+		states, ok := s.conf.Actors.(entropy.StateService)
+		if !ok {
+			return entropy.Errorf(entropy.CodeNotFound, "this server does not support saved state")
+		}
+		if err := noQuery(r); err != nil {
+			return err
+		}
+		return handle(states, w, r, id)
+	})
+}
+
+func loadState(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
+	return w.result(s.LoadState(r.Context(), id))
+}
+
+func saveState(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.ActorState
+	if err := readJSON(w, r, batchBody, &body); err != nil {
+		return err
+	}
+	return noContent(w, s.SaveState(r.Context(), id, body))
+}
+
+func listEnds(s entropy.StateService, w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.EndQuery
+	if err := readJSON(w, r, batchBody, &body); err != nil {
+		return err
+	}
+	return w.result(s.Ends(r.Context(), id, body))
 }

@@ -179,7 +179,7 @@ func (e *entry) planLease(j *entropy.Job) error {
 			granted, endedFirst, reattached = i, ended, false
 		case entropy.JobReattached:
 			granted, reattached = i, true
-		case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed:
+		case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed, entropy.JobSlept:
 			ended = true
 		}
 	}

@@ -134,6 +134,7 @@ var unordered = map[string]bool{
 	entropy.JobCheckpointed: true, entropy.JobCheckpointRefused: true, entropy.JobEvidence: true, entropy.JobUnblocked: true, entropy.JobLateFailure: true,
 	entropy.JobRefunded: true, entropy.JobFilesDeleted: true,
 	entropy.JobMessageReceived: true, entropy.JobMessageReplied: true, entropy.JobMessagesDone: true, entropy.JobSignalRequested: true,
+	entropy.JobMessagesRead: true, entropy.JobMessageDelayed: true, entropy.JobStateSaved: true, entropy.JobChildrenClaimed: true,
 }
 
 func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
@@ -154,6 +155,13 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	if e.Type == entropy.JobReleased && attrs.Cause == entropy.CauseReturned { // its case rests until the next start
 		j.returned, j.pending = true, time.Time{}
 		return all
+	}
+	if e.Type == entropy.JobSlept { // its life has no usual course: it is late for nothing, and is forgotten
+		j.deferred = false
+		if m.jobs.remove(id); j.name == "" {
+			return all
+		}
+		return append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: true, Open: true})
 	}
 	if e.Type == entropy.JobHeld && j.name != "" && !j.running {
 		return append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})

@@ -150,6 +150,11 @@ func (s Manager) ChargeReply(ctx context.Context, id entropy.JobID, size int) (d
 	return s.chargeMail(ctx, id, int64(size), write{what: "the reply"})
 }
 
+// ChargeState is like ChargeMessage, for an actor's saved state.
+func (s Manager) ChargeState(ctx context.Context, id entropy.JobID, size int) (done func(stored bool), err error) {
+	return s.chargeMail(ctx, id, int64(size), write{what: "the state"})
+}
+
 func (s *Service) chargeMail(ctx context.Context, id entropy.JobID, size int64, w write) (done func(stored bool), err error) {
 	done = func(bool) {}
 	w.journaled, w.needs = true, func(*usage) int64 { return size }

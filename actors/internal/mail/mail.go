@@ -1,4 +1,4 @@
-// Package mail serves the mailboxes of actor jobs. The messages are events of the receiving job.
+// Package mail serves the mailboxes and saved states of actor jobs. Both are events of the job.
 package mail
 
 import (
@@ -7,14 +7,17 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -24,6 +27,7 @@ type Config struct {
 	Operations *operation.Log
 	Bell       *bell.Bell
 	Events     func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
+	Ends       *EndIndex
 	Disk       disk.Manager
 	Unfinished func(id entropy.JobID) (children, descendants int)
 }
@@ -56,8 +60,14 @@ func (s *Service) askMailbox(ctx context.Context, id entropy.JobID, message any)
 	return v, err
 }
 
+// stored is a message, a reply or a saved state.
+type stored struct {
+	entropy.Mail
+	rejected string
+}
+
 // mailAt returns the events of a mailbox that have the given versions.
-func (s *Service) mailAt(ctx context.Context, id entropy.JobID, versions []uint64) ([]entropy.JobEvent, error) {
+func (s *Service) mailAt(ctx context.Context, id entropy.JobID, versions []uint64) ([]stored, error) {
 	if len(versions) == 0 {
 		return nil, nil
 	}
@@ -65,10 +75,10 @@ func (s *Service) mailAt(ctx context.Context, id entropy.JobID, versions []uint6
 	if err != nil {
 		return nil, err
 	}
-	events := make([]entropy.JobEvent, 0, len(versions))
+	events := make([]stored, 0, len(versions))
 	for i := range raw {
 		if _, wanted := slices.BinarySearch(versions, raw[i].Version); wanted {
-			e, err := entropy.DecodeJobEvent(raw[i])
+			e, err := s.decode(ctx, id, &raw[i])
 			if err != nil {
 				return nil, err
 			}
@@ -81,6 +91,47 @@ func (s *Service) mailAt(ctx context.Context, id entropy.JobID, versions []uint6
 	return events, nil
 }
 
+func (s *Service) decode(ctx context.Context, id entropy.JobID, raw *entropy.Event) (stored, error) {
+	e, err := entropy.DecodeJobEvent(*raw)
+	m := e.Attrs.Mail
+	if err != nil || m == nil {
+		return stored{}, cmp.Or[error](err, entropy.Errorf(entropy.CodeInternal, "event %d of job %s has no message", raw.Version, id))
+	}
+	found := []stored{{entropy.Mail{Body: m.Body, From: m.From, Sender: e.Attrs.Principal, SentAt: e.TS}, m.Rejected}}
+	if m.Delayed != 0 {
+		if found, err = s.mailAt(ctx, id, []uint64{m.Delayed}); err != nil {
+			return stored{}, err
+		}
+	}
+	found[0].Number, found[0].Seq = m.Number, raw.Seq
+	return found[0], nil
+}
+
+// keySkew is how much older than its random key a message may seem, because clocks differ.
+const keySkew = 10 * time.Minute
+
+// setKey gives a message its key. An actor's delayed message without a chosen key is claimed like
+// a child, so that a replay sets no second timer.
+func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string) error {
+	who, made := entropy.PrincipalFrom(ctx), childkey.Generated(key)
+	if put.Delay > 0 && who.Role == entropy.RoleJob && !made.IsZero() {
+		work, _ := claims.Hash(to, put.Body) // the body is valid
+		claim := &claims.Claim{Assignment: entropy.AssignmentID(who.Token), Requests: []claims.Request{{Name: claims.Timer + key, Work: work}}}
+		v, err := s.cfg.Jobs.Ask(ctx, who.Name, claim).Await(ctx)
+		if err != nil {
+			return err
+		}
+		key = strings.TrimPrefix(v.([]claims.Named)[0].Name, claims.Timer)
+	}
+	if made = childkey.Generated(key); time.Since(made).Abs() < keySkew/2 {
+		put.KeySince = made.Add(-keySkew)
+	}
+	if key != "" {
+		put.Key = string(operation.DerivedID("mail", rights.Scope(who), key))
+	}
+	return nil
+}
+
 // Send implements entropy.ActorService.
 func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing) (entropy.Sent, error) {
 	body, err := entropy.CompactMail(m.Body)
@@ -91,12 +142,12 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 		return entropy.Sent{}, err
 	}
 	who := entropy.PrincipalFrom(ctx)
-	put := entropy.PutMail{Body: body, Principal: who.String()}
+	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D()}
 	if who.Role == entropy.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
-	if m.Key != "" {
-		put.Key = string(operation.DerivedID("mail", rights.Scope(who), m.Key))
+	if err := s.setKey(ctx, &put, to, m.Key); err != nil {
+		return entropy.Sent{}, err
 	}
 	v, err := s.put(ctx, to, put)
 	if err != nil {
@@ -104,10 +155,10 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	}
 	repeated, ok := v.(job.Repeated)
 	if !ok {
-		return entropy.Sent{Number: v.(*job.Outcome).Job.Mail().Last, Created: true}, nil
+		return entropy.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
 	}
 	first, err := s.mailAt(ctx, to, []uint64{repeated.Version})
-	if err == nil && !sameJSON(first[0].Attrs.Mail.Body, body) {
+	if err == nil && !sameJSON(first[0].Body, body) {
 		err = entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for message %d of job %s, which has another body",
 			m.Key, repeated.Number, to)
 	}
@@ -147,45 +198,19 @@ func sameJSON(a, b []byte) bool {
 	return bytes.Equal(x.Bytes(), y.Bytes())
 }
 
-// awaitMail calls check until it reports true, at first and whenever the mailbox of a job may
-// have changed. It returns nil when wait has passed.
-func (s *Service) awaitMail(ctx context.Context, id entropy.JobID, wait time.Duration, check func() (bool, error)) error {
+// await calls check until it reports true, at first and whenever one of the keys rings.
+// It returns nil when wait has passed.
+func (s *Service) await(ctx context.Context, wait time.Duration, check func() (bool, error), keys ...string) error {
 	limited, cancel := context.WithTimeout(ctx, min(wait, entropy.MaxWait))
 	defer cancel()
 	done, err := s.cfg.Bell.Wait(limited, func() (bool, error) {
 		done, err := check()
 		return done || wait <= 0, err
-	}, Key(id))
+	}, keys...)
 	if !done && err == nil && ctx.Err() != nil {
 		return bell.Canceled(ctx)
 	}
 	return err
-}
-
-// Receive implements entropy.ActorService.
-func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (entropy.MailPage, error) {
-	page := entropy.MailPage{Messages: []entropy.Mail{}}
-	find := &job.FindMail{After: q.After, Limit: max(1, min(cmp.Or(q.Limit, defaultMailPage), entropy.MaxBatch))}
-	err := s.awaitMail(ctx, q.JobID, q.Wait, func() (bool, error) {
-		page.Children, _ = s.cfg.Unfinished(q.JobID) // first: a child sends before it ends
-		v, err := s.askMailbox(ctx, q.JobID, find)
-		if err != nil {
-			return false, err
-		}
-		found := v.(*job.FoundMail)
-		if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob {
-			if err := found.Job.CheckAttempt(entropy.AssignmentID(who.Token)); err != nil {
-				return false, err
-			}
-		}
-		events, err := s.mailAt(ctx, q.JobID, found.Versions)
-		for _, e := range events {
-			m := e.Attrs.Mail
-			page.Messages = append(page.Messages, entropy.Mail{Number: m.Number, Body: m.Body, From: m.From, Sender: e.Attrs.Principal, SentAt: e.TS})
-		}
-		return len(events) > 0 || found.Job.State.Terminal() || q.WhileChildren && page.Children == 0, err
-	})
-	return page, err
 }
 
 // readerOf returns the attempt that makes a call about its own mailbox.
@@ -193,13 +218,16 @@ func (s *Service) readerOf(ctx context.Context, id entropy.JobID) (entropy.Assig
 	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob && who.Name == string(id) {
 		return entropy.AssignmentID(who.Token), s.cfg.Operations.Writable()
 	}
-	return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: only job %s itself can reply to its messages or mark them as done", id)
+	return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: only job %s itself can reply to its messages, mark them as done or save its state", id)
 }
 
 // Reply implements entropy.ActorService.
 func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r entropy.MailReply) error {
 	attempt, denied := s.readerOf(ctx, id)
 	body, invalid := entropy.CompactMail(r.Body)
+	if r.Reject != "" {
+		body, invalid = nil, nil
+	}
 	if err := cmp.Or(denied, invalid); err != nil {
 		return err
 	}
@@ -211,7 +239,7 @@ func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r 
 		}
 		return v.(*job.FoundMail).Job.CheckAttempt(attempt) // a repeat needs no space
 	}
-	v, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body})
+	v, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body, Reject: r.Reject})
 	done(mayBeStored(ctx, v, err))
 	return err
 }
@@ -227,7 +255,7 @@ func (s *Service) DoneWithMail(ctx context.Context, id entropy.JobID, d entropy.
 
 // AwaitReply implements entropy.ActorService.
 func (s *Service) AwaitReply(ctx context.Context, id entropy.JobID, number uint64, wait time.Duration) (reply entropy.MailReply, err error) {
-	err = s.awaitMail(ctx, id, wait, func() (bool, error) {
+	err = s.await(ctx, wait, func() (bool, error) {
 		v, err := s.askMailbox(ctx, id, job.FindReply{Number: number})
 		if err != nil {
 			return false, err
@@ -236,18 +264,22 @@ func (s *Service) AwaitReply(ctx context.Context, id entropy.JobID, number uint6
 		switch j := found.Job; {
 		case len(found.Versions) > 0:
 			events, err := s.mailAt(ctx, id, found.Versions)
-			if err == nil {
-				reply.Body = events[0].Attrs.Mail.Body
+			if err == nil && events[0].rejected != "" {
+				err = entropy.Errorf(entropy.CodeConflict, "job %s rejected message %d: %s", id, number, events[0].rejected)
+			} else if err == nil {
+				reply.Body = events[0].Body
 			}
 			return true, err
 		case number == 0 || number > j.Mail().Last:
 			return false, entropy.Errorf(entropy.CodeNotFound, "job %s has no message %d", id, number)
+		case j.ActorRecord().Unread > 0 && number > j.Received():
+			return false, entropy.Errorf(entropy.CodeConflict, "job %s has finished (%s) without a reply to message %d, which it left unread", id, j.State, number)
 		case j.State.Terminal():
 			return false, entropy.Errorf(entropy.CodeConflict, "job %s has finished (%s) without a reply to message %d", id, j.State, number)
 		case number <= j.Mail().Done:
 			return false, entropy.Errorf(entropy.CodeConflict, "job %s is done with message %d, and no reply is stored", id, number)
 		}
 		return false, nil
-	})
+	}, Key(id))
 	return reply, err
 }

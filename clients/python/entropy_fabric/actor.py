@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
 import functools
 import os
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, NoReturn
 
 from .client import Client
-from .errors import InvalidRequest
+from .errors import EntropyError, InvalidRequest
 from .job import Job
 from .logs import WAIT
 from .transport import route
@@ -17,6 +19,7 @@ from .values import Duration, seconds
 
 EXIT_SNOOZE = 75
 MAX_SNOOZE = 86400  # seconds
+CONFIRM_PATIENCE = 5  # seconds
 
 
 class Message:
@@ -27,6 +30,7 @@ class Message:
         self.number: int = info["number"]  # from 1, in the order in which the messages were stored
         self.body: Any = info["body"]
         self.sender: Job | None = Job(to.client, {"id": info["from"]}) if info.get("from") else None  # None: it came from outside
+        self.ended: str | None = info.get("ended")  # if this is no message but the end of the child ``sender``: its state
         self._to = to
 
     def reply(self, body: Any) -> None:
@@ -49,32 +53,73 @@ class Actor:
         self.client = Client()  # the jobs that it submits are children
         parent = os.environ.get("ENTROPY_PARENT_ID")
         self.parent: Job | None = Job(self.client, {"id": parent}) if parent else None  # the actor that submitted it
-        self._received: int | None = None
+        self.job = Job(self.client, {"id": self.id})  # itself, to which it can send a timer
+        self._received: int | None = None  # the number of the last message
+        self._confirmed: int | None = None  # the last of which the control plane knows
+        self._ends: int | None = None  # the position of the last child's end; None unless it has asked for ends
+        atexit.register(self._confirm)
 
-    def receive(self, after: int | None = None, *, timeout: Duration | None = None, while_children: bool = False) -> Iterator[Message]:
+    def receive(self, after: int | None = None, *, timeout: Duration | None = None, while_children: bool = False,
+                idle: Duration | None = None, ends: bool = False) -> Iterator[Message]:
         """Yields the messages in order, and waits for more.
 
-        Reading removes nothing: each attempt starts with the oldest message that is not done, and
-        each call continues after the last message that this process got. ``after`` names another
-        place, such as the number saved with a checkpoint. With ``while_children`` it stops when
-        all children have ended and all messages are read. It raises TimeoutError if the next
-        message takes longer than ``timeout``.
+        Each attempt starts after the last message that is saved or done, and each call continues
+        after the last one that this process got. ``after`` names another place, such as the
+        number saved with a checkpoint. ``ends`` adds the end of each child, in one order with the
+        messages. With ``while_children`` it stops when all children have ended and all messages
+        are read. It stops if nothing arrives for ``idle``, and raises TimeoutError after ``timeout``.
         """
-        limit = float("inf") if timeout is None else seconds(timeout)
-        position, end = self._received if after is None else after, time.monotonic() + limit
-        while True:
-            wait = max(0.0, min(end - time.monotonic(), WAIT))
-            query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None}
-            page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
-            for info in page["messages"]:
-                position = self._received = info["number"]
-                yield Message(self, info)
-            if page["messages"]:
-                end = time.monotonic() + limit
-            elif while_children and not page["children"]:
-                return
-            elif time.monotonic() >= end:
-                raise TimeoutError(f"no message arrived within {limit:g} s")
+        limit, rest = (float("inf") if d is None else seconds(d) for d in (timeout, idle))
+        position, since = self._received if after is None else after, time.monotonic()
+        if ends:
+            self._ends = self._ends or 0
+        try:
+            while True:
+                wait = max(0.0, min(since + min(limit, rest) - time.monotonic(), WAIT))
+                query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None, "ends": self._ends if ends else None}
+                page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
+                self._confirmed = position
+                for info in page["messages"]:
+                    if info.get("ended"):
+                        self._ends = info["seq"]
+                    else:
+                        position = self._received = info["number"]
+                    yield Message(self, info)
+                if page["messages"]:
+                    since = time.monotonic()
+                elif while_children and not page["children"] or time.monotonic() >= since + rest:
+                    return
+                elif time.monotonic() >= since + limit:
+                    raise TimeoutError(f"no message arrived within {limit:g} s")
+        finally:
+            self._confirm()
+
+    def _confirm(self) -> None:
+        """Tells the control plane of the last received messages, which would count as unread."""
+        if self._received is not None and self._received != self._confirmed:
+            self._confirmed = self._received
+            with suppress(EntropyError):
+                self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query={"after": self._received, "limit": 1}, patience=CONFIRM_PATIENCE)
+
+    def load(self, default: Any = None) -> Any:
+        """Returns the state that this actor saved last, or ``default``."""
+        return self.client.call("GET", route("/v1/jobs/{}/state", self.id)).get("value", default)
+
+    def save(self, state: Any) -> None:
+        """Stores a state as JSON, at most 64 KiB, together with the actor's position: the next
+        attempt receives only what ``receive`` has not yielded so far, and the children that it
+        submits are new. So the state must cover all of that."""
+        self._save(state, sleep=False)
+
+    def sleep(self, state: Any) -> NoReturn:
+        """Saves a state and exits. The program runs again at its next message, timer or child's
+        end. That spends no attempt."""
+        self._save(state, sleep=True)
+        snooze(0)
+
+    def _save(self, state: Any, sleep: bool) -> None:
+        body = {"value": state, "through": self._received or 0, "ends": self._ends, "sleep": sleep}
+        self.client.call("POST", route("/v1/jobs/{}/state", self.id), body)
 
     def done(self, through: int) -> None:
         """Gives up the messages through a number for good, which makes room in the mailbox. No

@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, Union, overload
 
+from .ends import Ends
 from .errors import Conflict
 from .job import Expected, Job
 from .logs import WAIT
@@ -128,7 +129,7 @@ class JobArray(Sequence[Job]):
 def as_completed(jobs: Iterable[Job], timeout: Optional[Duration] = None) -> Iterator[Job]:
     """Yields each job as it finishes, successfully or not, starting with those that have already
     finished. Raises TimeoutError if the timeout expires first. It waits for any number of jobs
-    with one request at a time."""
+    with one request at a time. Every attempt of an actor gets the same order."""
     waiting = {job.id: job for job in jobs}
     if not waiting:
         return
@@ -170,10 +171,10 @@ def _ended(client: "Client", waiting: Dict[str, Job], suspects: List[str]) -> It
 
 
 def _as_completed_in_actor(client: "Client", waiting: Dict[str, Job], end: float) -> Iterator[Job]:
-    total = len(waiting)
+    total, ends = len(waiting), Ends(client, wait_any)
     while waiting:
         left = end - time.monotonic()
-        for info in wait_any(client, list(waiting), max(0.0, min(left, WAIT))):
+        for info in ends.next(waiting, max(0.0, min(left, WAIT))):
             yield waiting.pop(info["id"]).hear(info)
         if waiting and left <= 0:
             raise TimeoutError("%d of %d jobs have not finished" % (len(waiting), total))

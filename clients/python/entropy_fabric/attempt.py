@@ -13,6 +13,8 @@ from .values import plain
 # A submission may have this key, which is not sent. Its value replaces, in the child's name, the
 # fields of the spec that differ between attempts.
 STABLE = "stable"
+# This label stands for the inputs of a pool, when the control plane looks for an earlier attempt's child.
+WORK_LABEL = "entropy.work"
 
 
 def name() -> str:
@@ -26,6 +28,9 @@ def child_key(submission: Any) -> str:
     attempt gets the same keys. The count is in a file, which the attempt's processes share."""
     submission = dict(submission)
     submission["spec"] = {**submission["spec"], **submission.pop(STABLE, {})}
+    labels = {k: v for k, v in submission["spec"].pop("labels", {}).items() if k != WORK_LABEL}  # earlier releases had none
+    if labels:
+        submission["spec"]["labels"] = labels
     digest = hashlib.sha256(json.dumps(submission, sort_keys=True, default=plain).encode()).hexdigest()[:24]
     directory = os.path.dirname(os.environ.get("ENTROPY_PROGRESS", "")) or tempfile.gettempdir()
     path = os.path.join(directory, f"entropy-{os.environ.get('ENTROPY_ASSIGNMENT_ID', '')}-python-{digest}")

@@ -353,10 +353,11 @@ class Job:
         """Releases a held job."""
         return self._change("release", reason)
 
-    def send(self, body: Any, *, key: Optional[str] = None) -> int:
+    def send(self, body: Any, *, key: Optional[str] = None, delay: Optional[Duration] = None) -> int:
         """Stores a message, as JSON, in the mailbox of an actor, and returns its number. With a
-        ``key``, the actor gets the message once, however often it is sent."""
-        return mail.send(self._client, self.id, body, key)
+        ``key``, the actor gets the message once, however often it is sent. With a ``delay`` it
+        gets it later, and the number is 0."""
+        return mail.send(self._client, self.id, body, key, None if delay is None else seconds(delay))
 
     def ask(self, body: Any, timeout: Duration, *, key: Optional[str] = None) -> Any:
         """Sends a message, and returns the actor's reply. Raises TimeoutError, or Conflict if the

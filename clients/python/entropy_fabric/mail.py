@@ -15,9 +15,10 @@ if TYPE_CHECKING:
     from .client import Client
 
 
-def send(client: Client, job: str, body: Any, key: str | None) -> int:
+def send(client: Client, job: str, body: Any, key: str | None, delay: float | None = None) -> int:
     """Stores a message, and returns its number."""
-    return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": body, "key": key or new_id()})["number"])
+    later = {} if delay is None else {"delay": f"{max(delay, 0.001):.3f}s"}
+    return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": body, "key": key or new_id(), **later})["number"])
 
 
 def await_reply(client: Client, job: str, number: int, timeout: float) -> Any:

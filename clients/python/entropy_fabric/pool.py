@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import runner
 from .array import wait_any
-from .attempt import STABLE
+from .attempt import STABLE, WORK_LABEL
 from .content import Blob, upload
+from .ends import Ends
 from .errors import Conflict, InvalidRequest, JobCanceled, JobFailed, NotFound, VersionMismatch, error_of
 from .fingerprint import fingerprint
 from .job import Job
@@ -188,6 +189,7 @@ class JobPool(Executor):
             if self._client.transport.actor:
                 inputs = [*spec["inputs"], self._key, fingerprint((fn, calls), pickler)]
                 bodies[-1][STABLE] = {**self._body.get(STABLE, {}), "inputs": inputs}
+                bodies[-1]["spec"]["labels"] = {**spec.get("labels", {}), WORK_LABEL: hashlib.sha256(repr(inputs[-2:]).encode()).hexdigest()[:24]}
             blobs.append(blob)
             if len(blobs) * len(spec["inputs"]) >= BATCH_INPUTS or sum(b.size for b in blobs) >= BATCH_BYTES:
                 yield from self._submit(bodies, blobs, chunk)
@@ -227,10 +229,11 @@ class JobPool(Executor):
         waiting: dict[str, list[JobFuture[Any]]] = {}
         for future in futures:
             waiting.setdefault(future.job.id, []).append(future)
+        ends = Ends(self._client, wait_any)
         with ThreadPoolExecutor(DOWNLOADS) as downloads:
             try:
                 while waiting:
-                    for info in wait_any(self._client, list(waiting), WAIT):
+                    for info in ends.next(waiting, WAIT):
                         for future in waiting[info["id"]]:
                             future.job.hear(info)
                             downloads.submit(self._finish, future)

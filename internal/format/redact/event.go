@@ -28,7 +28,7 @@ type exportRule struct {
 // exports are the rules by kind. The environment of a job may hold secrets, and the
 // hash of a spec would tell a guess of them from a miss.
 var exports = map[string]exportRule{
-	entropy.KindJob:      {drop: []string{"spec_hash", "mail.body", "mail.key"}, mask: []string{"spec.env"}},
+	entropy.KindJob:      {drop: []string{"spec_hash", "mail.body", "mail.key", "actor.claims", "actor.checksum"}, mask: []string{"spec.env"}},
 	entropy.KindArray:    {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
 	entropy.KindSchedule: {mask: []string{"spec.job.env"}, requests: true},
 	entropy.KindWorker:   {drop: []string{"registration.key_hash", "registration.nonce"}},

@@ -19,9 +19,22 @@ export function Tree({ j }: { j: Job }) {
     <Section title="Job tree">
       <ul class="tree">{above.reduceRight<JSX.Element>((below, id) => <li><Ancestor id={id} /><ul>{below}</ul></li>, self)}</ul>
       {j.mailbox && <p class="soft">It has received {count(j.mailbox.last, "message")}{j.mailbox.done ? `, and is done with ${number(j.mailbox.done)}` : ""}.</p>}
+      {notes(j).map((note) => <p key={note}>{note}</p>)}
       {j.spec.actor && !!children?.jobs?.length && <p><a class="in-text" href={jobsPage({ ancestor: j.id })}>List all descendants</a></p>}
     </Section>
   );
+}
+
+/** notes describes an actor's sleep, and the messages and children that it has left unhandled. */
+function notes({ actor: a, state }: Job): string[] {
+  const unclaimed = (a?.unclaimed ?? 0) + (a?.abandoned ?? 0);
+  return [
+    state === "scheduled" && a?.saved ? "It sleeps until a message arrives or a child ends." : "",
+    a?.timers?.length ? `It has ${count(a.timers.length, "delayed message")}.` : "",
+    a?.unread ? `It left ${count(a.unread, "message")} unread.` : "",
+    a?.rejected ? `It rejected ${count(a.rejected, "message")} that it could not handle.` : "",
+    unclaimed ? `Children of earlier attempts that it has left unclaimed: ${number(unclaimed)}.` : "",
+  ].filter(Boolean);
 }
 
 const useChildren = (j: Job) => useData<JobPage>(j.array ? null : address("/v1/jobs", { omit_env: true, parent: j.id, collapse: true, sort: "number", limit: shown })).data;

@@ -13,6 +13,7 @@ import (
 type Client interface {
 	entropy.Service
 	entropy.ActorService
+	entropy.StateService
 	entropy.AnalyticsService
 	entropy.AttentionService
 	entropy.BatchService

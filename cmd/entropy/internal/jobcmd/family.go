@@ -20,11 +20,17 @@ func mailboxOf(j *entropy.Job) string {
 	if !j.Spec.Actor || j.Array != nil {
 		return ""
 	}
-	box := j.Mail()
-	if box.Done == 0 {
-		return human.Count(int(box.Last), "message")
+	box, a := j.Mail(), j.ActorRecord()
+	text := human.Count(int(box.Last), "message")
+	if a.Saved > 0 {
+		text += fmt.Sprintf(", state saved through %d", a.Through)
+	} else if box.Done > 0 {
+		text += fmt.Sprintf(", done through %d", box.Done)
 	}
-	return fmt.Sprintf("%s, done through %d", human.Count(int(box.Last), "message"), box.Done)
+	if len(a.Timers) > 0 {
+		text += fmt.Sprintf("; %d delayed, the next until %s", len(a.Timers), cli.Stamp(&a.Timers[0].At))
+	}
+	return text
 }
 
 // drawChildren lists the newest jobs that a job has submitted.

@@ -119,6 +119,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Array", arrayOf(j))
 	add("Parent", string(j.Parent()))
 	add("Mailbox", mailboxOf(j))
+	add("Warning", strings.Join(j.ActorNotes(), "; "))
 	add("Retried by", retriesOf(j))
 	add("Directory", batchDirectoryOf(j))
 	ContentFacts(&j.Spec, add)

@@ -14,7 +14,7 @@ func Commands(a *cli.App) []*cobra.Command {
 		submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a),
 		jobsCommand(a), psCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a), checkpointsCommand(a),
 		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a),
-		sendCommand(a), recvCommand(a), replyCommand(a), signalCommand(a), snoozeCommand(a),
+		sendCommand(a), recvCommand(a), replyCommand(a), stateCommand(a), signalCommand(a), snoozeCommand(a),
 	}
 }
 

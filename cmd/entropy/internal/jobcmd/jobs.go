@@ -222,6 +222,8 @@ func stateOf(j *entropy.Job) string {
 		s += ",canceling"
 	case j.Held:
 		s += ",held"
+	case j.Sleeping():
+		s += ",sleeping"
 	case j.Blocked:
 		s += ",waiting"
 	case j.Progress != nil && j.Progress.Total > 0:

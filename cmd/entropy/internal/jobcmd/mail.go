@@ -17,11 +17,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
-// receivedCounter names the attempt's counter that holds the number of the last received message.
-const receivedCounter = "received"
+// The attempt's counters that hold its position.
+const (
+	receivedCounter = "received" // the number of the last message
+	endsCounter     = "ends"     // the seq of the last child's end; unset unless it has asked for ends
+)
 
 // ownMailbox connects an actor with its mailbox.
-func ownMailbox(a *cli.App, command string) (entropy.ActorService, entropy.JobID, error) {
+func ownMailbox(a *cli.App, command string) (cli.Client, entropy.JobID, error) {
 	if !submit.InActor(a) {
 		return nil, "", cli.Usagef("entropy %s works only inside a job that was submitted with --actor", command)
 	}
@@ -68,17 +71,24 @@ See docs/jobs/actors.md.` + cli.RefsHelp
 func sendCommand(a *cli.App) *cobra.Command {
 	var m entropy.Outgoing
 	var ask bool
-	var timeout time.Duration
+	var timeout, delay time.Duration
 	c := &cobra.Command{Use: "send [--ask] JOB JSON", Short: "Send a message to an actor", Long: sendLong, Args: cli.Argument(2, 2, "a job and a message"),
 		Example: "  entropy send cv '[1,2,3]'\n  entropy send --ask --timeout 5m sums '[7,8]'"}
 	s := c.Flags()
 	s.SetInterspersed(false) // a message may be a negative number
 	s.StringVar(&m.Key, "idempotency-key", "", "`KEY` that makes the message safe to repeat: the job gets it once")
+	cli.DurationVar(s, &delay, "delay", 0, "deliver the message after `DURATION`; it has no number until then")
 	s.BoolVar(&ask, "ask", false, "wait for the reply and print it")
 	cli.DurationVar(s, &timeout, "timeout", time.Minute, "with --ask, stop waiting after `DURATION` and exit with 8")
 	return a.Command(c, func(ctx context.Context, args []string) (err error) {
 		if s.Changed("timeout") && !ask || timeout <= 0 {
 			return cli.Usagef("--timeout requires --ask, and must be greater than 0")
+		}
+		if s.Changed("delay") {
+			m.Delay = entropy.Duration(max(delay, 1))
+		}
+		if ask && m.Delay > 0 {
+			return cli.Usagef("--ask cannot be combined with --delay")
 		}
 		if m.Body, err = mailBody(a, args[1]); err != nil {
 			return err
@@ -106,6 +116,8 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 			WithHint("repeat the command with --idempotency-key %s; the job cannot get it twice", cli.ShellWords([]string{m.Key}))
 	case err != nil:
 		return err
+	case m.Delay > 0:
+		return a.One(sent, func() error { return nil })
 	case timeout == 0:
 		return a.One(sent, func() error { return a.Printf("%d\n", sent.Number) })
 	}
@@ -152,116 +164,6 @@ func poll(ctx context.Context, a *cli.App, timeout time.Duration, try func(ctx c
 			return err
 		}
 	}
-}
-
-const recvLong = `Print the next message of the actor that this command runs in, as one line of JSON. It
-waits until there is one. -o json also prints the message's number and sender.
-
-Reading removes nothing. Each attempt starts with the oldest message, and each call continues
-after the last. To resume from a checkpoint, save the number and pass it to --after.
-
-A mailbox holds 10,000 messages. --done makes room: it gives up messages for good, and
-receives nothing. See docs/jobs/actors.md.`
-
-func recvCommand(a *cli.App) *cobra.Command {
-	var q entropy.MailQuery
-	var after, done uint64
-	var timeout time.Duration
-	c := &cobra.Command{Use: "recv", Short: "Receive the next message, inside an actor", Long: recvLong, Args: cli.Argument(0, 0, "")}
-	s := c.Flags()
-	s.Uint64Var(&after, "after", 0, "continue after the message with this `NUMBER`")
-	s.Uint64Var(&done, "done", 0, "give up the messages through this `NUMBER`, instead of receiving one")
-	s.BoolVar(&q.WhileChildren, "while-children", false, "exit with 3 when all children have ended and all messages are read")
-	cli.DurationVar(s, &timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, self, err := ownMailbox(a, "recv")
-		switch {
-		case err != nil:
-			return err
-		case timeout < 0:
-			return cli.Usagef("--timeout must not be negative")
-		case s.Changed("done") && (s.Changed("after") || s.Changed("timeout") || q.WhileChildren):
-			return cli.Usagef("--done cannot be combined with other flags")
-		case s.Changed("done"):
-			return finishMail(ctx, a, service, self, done)
-		}
-		if q.JobID, q.Limit = self, 1; s.Changed("after") {
-			q.After = &after
-		}
-		return receiveNext(ctx, a, service, q, timeout)
-	})
-}
-
-// finishMail gives up messages, and moves the attempt's position past them.
-func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self entropy.JobID, through uint64) error {
-	err := submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
-		if err := s.DoneWithMail(ctx, self, entropy.MailDone{Through: through}); err != nil {
-			return 0, err
-		}
-		if last == nil { // recv starts after whatever is done
-			return 0, errUnchanged
-		}
-		return max(*last, through), nil
-	})
-	if errors.Is(err, errUnchanged) {
-		return nil
-	}
-	return err
-}
-
-var errUnchanged = errors.New("the counter stays as it is")
-
-// receiveNext prints one message, and moves the attempt's position to it. It waits without the
-// position's lock, which reply needs, and so starts over if another command has moved the position.
-func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
-	chosen := q.After != nil
-	err := poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
-		for q.Wait = wait; ; q.Wait = 0 {
-			if !chosen {
-				if q.After, err = position(a); err != nil {
-					return false, err
-				}
-			}
-			page, err := s.Receive(ctx, q)
-			if err != nil || len(page.Messages) == 0 {
-				if err == nil && q.WhileChildren && page.Children == 0 {
-					err = errNoMoreMail
-				}
-				return false, err
-			}
-			m := page.Messages[0]
-			err = submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
-				if !chosen && value(last) != value(q.After) {
-					return 0, errUnchanged
-				}
-				return m.Number, a.One(m, func() error { return printBody(a, m.Body) })
-			})
-			if !errors.Is(err, errUnchanged) {
-				return true, err
-			}
-		}
-	})
-	switch {
-	case errors.Is(err, errPollTimeout):
-		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
-	case errors.Is(err, errNoMoreMail):
-		return cli.Outcome{Code: cli.ExitNotFound}
-	}
-	return err
-}
-
-var errNoMoreMail = errors.New("all children have ended, and all messages are read")
-
-// position returns the number of the attempt's last received message, or nil.
-func position(a *cli.App) (last *uint64, err error) {
-	err = submit.ChangeCounter(a, receivedCounter, func(old *uint64) (uint64, error) {
-		last = old
-		return 0, errUnchanged
-	})
-	if errors.Is(err, errUnchanged) {
-		err = nil
-	}
-	return last, err
 }
 
 func replyCommand(a *cli.App) *cobra.Command {
@@ -326,13 +228,18 @@ func snoozeCommand(a *cli.App) *cobra.Command {
 		case a.Env("ENTROPY_PROGRESS") == "":
 			return cli.Usagef("snooze works only inside a job")
 		}
-		f, err := os.OpenFile(a.Env("ENTROPY_PROGRESS"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintf(f, "\nsnooze %s\n", d)
-		return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: entropy.ExitSnooze} })
+		return snooze(a, d)
 	})
+}
+
+// snooze tells the worker how to read the exit code, and returns that.
+func snooze(a *cli.App, d time.Duration) error {
+	f, err := os.OpenFile(a.Env("ENTROPY_PROGRESS"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(f, "\nsnooze %s\n", d)
+	return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: entropy.ExitSnooze} })
 }
 
 // errOr returns err, or what do returns when it is nil.

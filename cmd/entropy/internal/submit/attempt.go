@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -65,7 +68,7 @@ func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, er
 }
 
 // childKey names work by its content, and by how often this attempt has asked for it. The
-// next attempt gets the same keys.
+// control plane matches such keys with the children of earlier attempts.
 func childKey(a *cli.App, work any) (key string, err error) {
 	b, err := json.Marshal(work)
 	if err != nil {
@@ -94,6 +97,9 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 	}
 	if sub.Spec.Batch != nil {
 		omitSurroundings(a, &stable.Spec)
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", stable.Spec.Batch.Dir.Path, stable.Spec.Env))
+		sub.Spec.Labels = map[string]string{childkey.Label: hex.EncodeToString(sum[:12])}
+		maps.Copy(sub.Spec.Labels, stable.Spec.Labels)
 	}
 	sub.IdempotencyKey, err = childKey(a, work)
 	return err

@@ -1,0 +1,179 @@
+// Package claims gives each attempt of an actor the children of its earlier attempts.
+//
+// Each request for a child or a delayed message claims a name, and the claim is journaled before
+// the child is created. A later attempt that asks for the same work gets the oldest name that it
+// has not claimed yet. Saving state closes the attempt's claims, so equal work is new after that.
+package claims
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// The prefixes of names.
+const (
+	Key   = "key:"   // the idempotency key of a child
+	ID    = "id:"    // the ID of a child
+	Timer = "timer:" // the key of a delayed message
+)
+
+// Request asks for one name.
+type Request struct {
+	Name  string // proposed by the client, and the same in a repeat of the call
+	Work  string // see [Hasher.Work]
+	Exact bool   // the programmer chose the name
+}
+
+// Claim is a message to a job's actor. The answer is a [Named] for each request.
+type Claim struct {
+	Assignment entropy.AssignmentID
+	Requests   []Request
+	Refused    []string // names to forget
+}
+
+// Named answers a request.
+type Named struct {
+	Name  string
+	Known bool // it was claimed for this work before
+}
+
+// Table holds the open claims of one actor. It is a fold of the job's events.
+type Table struct {
+	all      map[string]*claim // by name
+	children int               // in all, without timers
+	made     int
+
+	attempt entropy.AssignmentID
+	held    map[string]*claim   // by the attempt's request
+	free    map[string][]*claim // of earlier attempts, the oldest first, by work and by request; some may be held by now
+	claimed int                 // children in held
+}
+
+type claim struct {
+	entropy.ChildClaim
+	order int
+	held  bool
+}
+
+func (c *claim) children() int {
+	if strings.HasPrefix(c.Name, Timer) {
+		return 0
+	}
+	return 1
+}
+
+// New returns an empty table.
+func New() *Table { return &Table{all: map[string]*claim{}} }
+
+// begin frees all claims if the attempt is a new one.
+func (t *Table) begin(attempt entropy.AssignmentID) {
+	if t.attempt == attempt {
+		return
+	}
+	t.attempt, t.held, t.free, t.claimed = attempt, map[string]*claim{}, map[string][]*claim{}, 0
+	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
+		c.held = false
+		for _, by := range []string{spec(c.Request), c.Work} {
+			t.free[by] = append(t.free[by], c)
+		}
+	}
+}
+
+// spec removes the count from a request's name, which leaves the client's hash of the whole spec.
+func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1] }
+
+// Apply follows an event of the job. Applying the result of [Table.Claim] changes nothing.
+func (t *Table) Apply(e *entropy.JobEvent) {
+	switch {
+	case e.Type == entropy.JobChildrenClaimed:
+		t.begin(e.Attrs.AssignmentID)
+		for _, c := range e.Attrs.Actor.Claims {
+			t.note(c)
+		}
+	case e.Type == entropy.JobStateSaved && e.Attrs.Actor.Spare:
+		t.begin(e.Attrs.AssignmentID)
+		for _, c := range t.held {
+			t.note(entropy.ChildClaim{Name: c.Name})
+		}
+	case e.Type == entropy.JobStateSaved:
+		*t = *New()
+	}
+}
+
+func (t *Table) note(x entropy.ChildClaim) {
+	c := t.all[x.Name]
+	if c == nil {
+		c = &claim{ChildClaim: x, order: t.made}
+		t.all[x.Name], t.children, t.made = c, t.children+c.children(), t.made+1
+	}
+	if !c.held {
+		c.held, c.Request, t.held[x.Request], t.claimed = true, x.Request, c, t.claimed+c.children()
+	}
+	if x.Request == "" {
+		delete(t.all, c.Name)
+		delete(t.held, c.Request)
+		t.children, t.claimed = t.children-c.children(), t.claimed-c.children()
+	}
+}
+
+// Spare reports whether earlier attempts have claims that this one has not taken over.
+func (t *Table) Spare(attempt entropy.AssignmentID) bool {
+	t.begin(attempt)
+	return len(t.all) > len(t.held)
+}
+
+// Claim answers the requests, and returns the command that records that. If the command fails,
+// the table must be rebuilt.
+func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren) {
+	t.begin(m.Assignment)
+	cmd, names := entropy.ClaimChildren{AssignmentID: m.Assignment}, make([]Named, len(m.Requests))
+	record := func(c entropy.ChildClaim) {
+		t.note(c)
+		cmd.Claims = append(cmd.Claims, c)
+	}
+	for _, name := range m.Refused {
+		record(entropy.ChildClaim{Name: name})
+	}
+	for i, r := range m.Requests {
+		if r.Exact { // no request without a name may match it
+			r.Work = "=" + r.Work
+		}
+		c := t.find(r)
+		switch {
+		case c != nil:
+			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work}
+		case r.Exact, strings.HasPrefix(r.Name, Timer), j.ActorRecord().Saved == 0 && t.all[r.Name] == nil:
+			names[i].Name = r.Name // which also finds a child that an earlier release created
+		default:
+			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
+		}
+		if c == nil || !c.held {
+			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name})
+		}
+	}
+	cmd.Children, cmd.Unclaimed = t.children, t.children-t.claimed
+	return names, cmd
+}
+
+// find returns the claim that answers a request, or nil. An equal spec goes before equal work, so
+// that children which differ only in their options keep their places in any order.
+func (t *Table) find(r Request) *claim {
+	if r.Exact {
+		return t.all[r.Name]
+	}
+	if c := t.held[r.Name]; c != nil {
+		return c
+	}
+	for _, by := range []string{spec(r.Name), r.Work} {
+		for list := t.free[by]; by != "" && len(list) > 0; list = list[1:] {
+			if t.free[by] = list[1:]; !list[0].held {
+				return list[0]
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package claims
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
+)
+
+// caches are the names of files and directories that tools leave beside their input.
+var caches = []string{"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache", ".ipynb_checkpoints", ".DS_Store"}
+
+// fileSum is a hash of a set of files. It does not depend on their order, nor on whether they
+// travel as a tree.
+type fileSum [sha256.Size]byte
+
+func (s *fileSum) merge(o fileSum) { subtle.XORBytes(s[:], s[:], o[:]) }
+
+func (s *fileSum) add(name, content string, size int64) {
+	for part := range strings.SplitSeq(name, "/") {
+		if slices.Contains(caches, part) {
+			return
+		}
+	}
+	if size == 0 {
+		content = ""
+	}
+	s.merge(sha256.Sum256([]byte(name + "\x00" + content)))
+}
+
+// Hasher identifies the work of the submissions of one call.
+type Hasher struct {
+	Store tree.Store
+	Local map[entropy.JobID]bool // the IDs in the call that differ between attempts
+
+	trees map[entropy.Tree]fileSum
+}
+
+// Work returns a hash of what a submission runs and reads. Its project, setup, image and scheduling
+// options do not count. Claims are stored with this hash, so it must not change between releases.
+func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
+	s := &sub.Spec
+	label, env := s.Labels[childkey.Label], maps.Clone(s.Env)
+	if delete(env, "TRACEPARENT"); label != "" && s.Batch != nil || len(env) == 0 {
+		env = nil
+	}
+	var files fileSum
+	for _, in := range s.Inputs {
+		if !in.Dir && (label == "" || s.Batch != nil || !strings.HasPrefix(in.Path, "entropy-")) {
+			files.add(in.Path, in.SHA256, in.Size)
+		}
+	}
+	for _, t := range s.InputTrees {
+		sum, err := h.tree(t)
+		if err != nil {
+			return "", err
+		}
+		files.merge(sum)
+	}
+	parts := []any{sub.ID != "", s.Command, s.Handler, s.Payload, s.Cwd, env, label, files[:]}
+	if len(s.Secrets) > 0 {
+		parts = append(parts, s.Secrets)
+	}
+	if len(s.Command) == 0 { // the image is the command
+		parts = append(parts, s.Image)
+	}
+	if a := sub.Array; a != nil {
+		parts = append(parts, a.First, a.Last, a.Lines, a.Indices, a.Replace)
+	}
+	for _, d := range s.After {
+		if d.Into != "" && !h.Local[d.Job] {
+			parts = append(parts, d.Into, d.Job)
+		}
+	}
+	return Hash(parts...)
+}
+
+func (h *Hasher) tree(t entropy.Tree) (fileSum, error) {
+	sum, known := h.trees[t]
+	if known {
+		return sum, nil
+	}
+	m, err := tree.Stored(h.Store, t.SHA256)
+	if err != nil {
+		return sum, err
+	}
+	for _, e := range m.Entries {
+		if e.Kind != tree.Dir {
+			sum.add(path.Join(t.Path, e.Path), e.SHA256+e.Target, e.Size+int64(len(e.Target)))
+		}
+	}
+	if h.trees == nil {
+		h.trees = map[entropy.Tree]fileSum{}
+	}
+	h.trees[t] = sum
+	return sum, nil
+}
+
+// Hash returns a hash of values in their JSON form.
+func Hash(parts ...any) (string, error) {
+	b, err := json.Marshal(parts)
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:12]), err
+}

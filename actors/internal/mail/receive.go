@@ -1,0 +1,96 @@
+package mail
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/job"
+)
+
+// Receive implements entropy.ActorService.
+func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entropy.MailPage, err error) {
+	find, keys := &job.FindMail{After: q.After, Limit: max(1, min(cmp.Or(q.Limit, defaultMailPage), entropy.MaxBatch))}, []string{Key(q.JobID)}
+	who := entropy.PrincipalFrom(ctx)
+	if who.Role == entropy.RoleJob && q.After != nil { // without this, the messages may be reported as unread
+		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: entropy.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
+	}
+	ends := func() ([]end, error) { return nil, nil }
+	if q.Ends != nil {
+		actor, err := s.actor(ctx, q.JobID)
+		if err != nil {
+			return page, err
+		}
+		ends = func() ([]end, error) { return s.cfg.Ends.after(ctx, actor, max(*q.Ends, actor.ActorRecord().Ends)) }
+		keys = append(keys, endsKey(q.JobID))
+	}
+	err = s.await(ctx, q.Wait, func() (bool, error) {
+		page.Children, _ = s.cfg.Unfinished(q.JobID) // first: a child sends before it ends
+		j, history, err := s.history(ctx, q.JobID, find, ends)
+		if err == nil && who.Role == entropy.RoleJob {
+			err = j.CheckAttempt(entropy.AssignmentID(who.Token))
+		}
+		if err != nil {
+			return false, err
+		}
+		page.Messages = history
+		return len(history) > 0 || j.State.Terminal() || q.WhileChildren && page.Children == 0, nil
+	}, keys...)
+	return page, err
+}
+
+// history returns an actor's next messages and children's ends in the journal's order. Whichever
+// of the two ends the page was read first, so nothing that precedes it can be missing.
+func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindMail, ends func() ([]end, error)) (*entropy.Job, []entropy.Mail, error) {
+	ended, err := ends()
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := s.askMailbox(ctx, id, find)
+	if err != nil {
+		return nil, nil, err
+	}
+	found, until := v.(*job.FoundMail), uint64(math.MaxUint64)
+	page, err := s.mailAt(ctx, id, found.Versions)
+	if n := len(page); n > 0 {
+		until = page[n-1].Seq
+		ended, err = ends()
+	}
+	history := make([]entropy.Mail, 0, len(page))
+	for _, e := range ended {
+		if e.seq > until || len(history) == find.Limit {
+			break
+		}
+		if e.child {
+			history = append(history, entropy.Mail{Seq: e.seq, From: e.id, Ended: e.state, SentAt: e.at, Body: json.RawMessage("null")})
+		}
+	}
+	for i := range page {
+		history = append(history, page[i].Mail)
+	}
+	slices.SortStableFunc(history, func(a, b entropy.Mail) int { return cmp.Compare(a.Seq, b.Seq) })
+	return found.Job, history[:min(len(history), find.Limit)], err
+}
+
+// Ends implements entropy.StateService.
+func (s *Service) Ends(ctx context.Context, id entropy.JobID, q entropy.EndQuery) (entropy.EndPage, error) {
+	page := entropy.EndPage{IDs: []entropy.JobID{}, Next: q.After}
+	actor, err := s.actor(ctx, id)
+	if err != nil {
+		return page, err
+	}
+	if len(q.IDs) > 0 {
+		return s.cfg.Ends.among(ctx, actor, q.IDs)
+	}
+	err = s.await(ctx, q.Wait.D(), func() (bool, error) {
+		ends, err := s.cfg.Ends.after(ctx, actor, q.After)
+		for _, e := range ends {
+			page.IDs, page.Next = append(page.IDs, e.id), e.seq
+		}
+		return len(ends) > 0, err
+	}, endsKey(id))
+	return page, err
+}

@@ -1,0 +1,76 @@
+package mail
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/job"
+)
+
+// actor returns a job that has a mailbox. The caller must not change it.
+func (s *Service) actor(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	v, err := s.askMailbox(ctx, id, &job.FindMail{})
+	if err != nil {
+		return nil, err
+	}
+	return v.(*job.FoundMail).Job, nil
+}
+
+// LoadState implements entropy.StateService.
+func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (entropy.ActorState, error) {
+	j, err := s.actor(ctx, id)
+	if err != nil || j.ActorRecord().Saved == 0 {
+		return entropy.ActorState{}, err
+	}
+	saved, err := s.mailAt(ctx, id, []uint64{j.Actor.Saved})
+	if err != nil {
+		return entropy.ActorState{}, err
+	}
+	return entropy.ActorState{Value: saved[0].Body, Through: j.Actor.Through, Ends: new(j.Actor.Ends), Sleep: j.Sleeping()}, nil
+}
+
+// SaveState implements entropy.StateService.
+func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy.ActorState) error {
+	attempt, denied := s.readerOf(ctx, id)
+	value, invalid := entropy.CompactMail(state.Value)
+	if entropy.ErrorCode(invalid) == entropy.CodeTooLarge {
+		invalid = entropy.Errorf(entropy.CodeTooLarge, "the state has more than the %d bytes that are allowed; the last saved one is kept", entropy.MaxMailBody)
+	}
+	err := cmp.Or(denied, invalid)
+	save := entropy.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}
+	if state.Ends != nil {
+		save.Ends = *state.Ends
+	}
+	if err == nil && state.Sleep {
+		save.WakeAfter, err = s.wakeAfter(ctx, id, state.Ends)
+	}
+	if err != nil {
+		return err
+	}
+	done, err := s.cfg.Disk.ChargeState(ctx, id, len(value))
+	if err != nil {
+		return err
+	}
+	v, err := s.askMailbox(ctx, id, save)
+	done(mayBeStored(ctx, v, err))
+	return err
+}
+
+// wakeAfter returns the position after which a child's end is news to an actor. One that does not
+// receive ends may have looked at its children at any time since its attempt started.
+func (s *Service) wakeAfter(ctx context.Context, id entropy.JobID, received *uint64) (*uint64, error) {
+	j, err := s.actor(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	a := j.ActorRecord()
+	if received != nil {
+		return new(max(*received, a.Ends)), nil
+	}
+	start, err := s.cfg.Events(ctx, id, a.Began, a.Began)
+	if len(start) == 0 {
+		return new(uint64), err
+	}
+	return new(start[0].Seq), nil
+}

@@ -1,0 +1,75 @@
+package job
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
+)
+
+// loadClaims builds the table of the loaded job's open claims, if it is not there.
+func (a *Actor) loadClaims() error {
+	if a.claims != nil {
+		return nil
+	}
+	table := claims.New()
+	for first := a.job.ActorRecord().Claims; first > 0 && first <= a.job.Version; first += mailPiece {
+		events, err := a.cfg.Events(context.Background(), a.id, first, min(first+mailPiece-1, a.job.Version))
+		if err != nil {
+			return err
+		}
+		for _, raw := range events {
+			e, err := entropy.DecodeJobEvent(raw)
+			if err != nil {
+				return err
+			}
+			table.Apply(&e)
+		}
+	}
+	a.claims = table
+	return nil
+}
+
+// prepareClaims loads the job and its claims for an attempt that holds the lease.
+func (a *Actor) prepareClaims(c *es.Context, attempt entropy.AssignmentID) error {
+	if err := a.reload(c); err != nil {
+		return err
+	}
+	if err := a.job.CheckAttempt(attempt); err != nil {
+		return err
+	}
+	return a.loadClaims()
+}
+
+func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
+	if err := a.prepareClaims(c, m.Assignment); err != nil {
+		c.Reply(nil, err)
+		return
+	}
+	names, cmd := a.claims.Claim(a.job, m)
+	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, _ *Outcome, err error) {
+		if err != nil {
+			a.claims = nil
+		}
+		c.Reply(names, err)
+	}})
+}
+
+// informSave completes a save with what the indexes know.
+func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
+	box := a.job.Mail()
+	m.Through = max(cmp.Or(m.Through, a.job.ActorRecord().Through), box.Done)
+	for a.mail.messages[m.Through+1].rejected { // no attempt gets it, so it must not end a sleep
+		m.Through++
+	}
+	m.Done = entropy.FinishMail{AssignmentID: m.AssignmentID, Through: m.Through}
+	if m.WakeAfter == nil && m.Through > 0 { // the reply to the last message may follow the save
+		m.Done.Through--
+	}
+	m.Done = a.informDone(m.Done)
+	caughtUp := m.WakeAfter != nil && m.Through == box.Last // nothing is left to replay
+	m.Spare = a.claims.Spare(m.AssignmentID) && !caughtUp
+	return m
+}

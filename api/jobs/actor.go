@@ -1,0 +1,112 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+// ActorRecord is what an actor keeps from one attempt to the next, beside its [Mailbox].
+// A job's copy is replaced, never changed.
+type ActorRecord struct {
+	Saved    uint64 `json:"saved,omitempty"`    // version of the event with its saved state; 0: none
+	Checksum uint32 `json:"checksum,omitempty"` // of that state
+	Through  uint64 `json:"through,omitempty"`  // the last message that the state covers
+	Ends     uint64 `json:"ends,omitempty"`     // Mail.Seq of the last child's end that it covers
+
+	// WakeAfter is set once the attempt has asked to sleep. A child's end with a higher Seq wakes it.
+	WakeAfter *uint64 `json:"wake_after,omitempty"`
+	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
+
+	Began    uint64 `json:"began,omitempty"`     // version of the newest attempt's start; 0: unknown
+	Read     uint64 `json:"read,omitempty"`      // the last message that this attempt has confirmed
+	Replied  uint64 `json:"replied,omitempty"`   // the highest message with a reply
+	FailedAt uint64 `json:"failed_at,omitempty"` // Read at the last failure
+	Strikes  int    `json:"strikes,omitempty"`   // messages rejected since the last progress
+	Rejected int    `json:"rejected,omitempty"`  // messages that it could not handle, and no longer gets
+	Unread   int    `json:"unread,omitempty"`    // messages that it had not received when it finished
+
+	Restored *uint64 `json:"restored,omitempty"` // Mailbox.Last after the last restore that found it running
+	Stale    bool    `json:"stale,omitempty"`    // the attempt is from before that restore
+
+	Claims    uint64 `json:"claims,omitempty"`    // version of the oldest event with a [ChildClaim] that is still open; 0: none
+	Children  int    `json:"children,omitempty"`  // children that the saved state does not cover
+	Unclaimed int    `json:"unclaimed,omitempty"` // those of them that the newest attempt has not asked for
+	Abandoned int    `json:"abandoned,omitempty"` // children that were still unclaimed at a sleep
+}
+
+// Timer is a delayed message.
+type Timer struct {
+	At      time.Time `json:"at"`
+	Version uint64    `json:"version"` // of the event with its body
+	Bytes   int64     `json:"bytes"`
+	Key     string    `json:"key,omitempty"` // see MailAttrs
+}
+
+// ActorState is a value that an actor saves, and the position in its history that the value covers.
+type ActorState struct {
+	Value   json.RawMessage `json:"value,omitempty"`   // at most MaxMailBody bytes; nil: nothing was saved
+	Through uint64          `json:"through,omitempty"` // the last message that the attempt has received; 0: none
+	Ends    *uint64         `json:"ends,omitempty"`    // likewise, as in MailQuery
+	// Sleep makes the snooze that ends the attempt last until a message, a timer or a child's end.
+	Sleep bool `json:"sleep,omitempty"`
+}
+
+// EndQuery selects the ends of an actor's descendants. Start with IDs, and continue with After.
+type EndQuery struct {
+	IDs   []core.JobID  `json:"ids,omitempty"`   // only these jobs, without waiting
+	After uint64        `json:"after,omitempty"` // EndPage.Next
+	Wait  core.Duration `json:"wait,omitzero"`
+}
+
+// EndPage lists jobs in the order in which the journal recorded their ends.
+type EndPage struct {
+	IDs  []core.JobID `json:"ids"`
+	Next uint64       `json:"next"`
+}
+
+// StateService keeps what an actor needs to continue in its next attempt. A Client and the control
+// plane implement it.
+type StateService interface {
+	// SaveState replaces an actor's saved state. It needs the token of the job's current attempt.
+	SaveState(ctx context.Context, id core.JobID, s ActorState) error
+	// LoadState returns an actor's saved state.
+	LoadState(ctx context.Context, id core.JobID) (ActorState, error)
+	// Ends lists the descendants that have ended. It needs the job's token. CodeNotFound: one of
+	// the IDs is an array, or no descendant.
+	Ends(ctx context.Context, id core.JobID, q EndQuery) (EndPage, error)
+}
+
+// ActorRecord returns j.Actor, which is zero until the actor has used any of it.
+func (j *Job) ActorRecord() ActorRecord { return plain.Value(j.Actor) }
+
+// Sleeping reports whether j is an actor that waits, without a process, for something to happen.
+func (j *Job) Sleeping() bool {
+	return j.State == Scheduled && j.Actor != nil && j.Actor.WakeAfter != nil
+}
+
+// Received returns the number of the last message that the actor is known to have received.
+func (j *Job) Received() uint64 {
+	a := j.ActorRecord()
+	return max(a.Read, a.Replied, a.Through, j.Mail().Done)
+}
+
+// ActorNotes describes the messages and children that an actor has left unhandled.
+func (j *Job) ActorNotes() (notes []string) {
+	a := j.ActorRecord()
+	if a.Unread > 0 {
+		notes = append(notes, fmt.Sprintf("it left %s unread", human.Count(a.Unread, "message")))
+	}
+	if a.Rejected > 0 {
+		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle", human.Count(a.Rejected, "message")))
+	}
+	if n := a.Unclaimed + a.Abandoned; n > 0 {
+		notes = append(notes, fmt.Sprintf("children of earlier attempts that it has left unclaimed: %d", n))
+	}
+	return notes
+}

@@ -1,0 +1,201 @@
+package jobs
+
+import (
+	"cmp"
+	"encoding/json"
+	"hash/crc32"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// ActorAttrs is what the events of an actor carry beside [MailAttrs].
+type ActorAttrs struct {
+	Ends      uint64  `json:"ends,omitempty"`       // state_saved; see ActorRecord for the fields of the same name
+	WakeAfter *uint64 `json:"wake_after,omitempty"` // state_saved
+	Checksum  uint32  `json:"checksum,omitempty"`   // state_saved
+	Spare     bool    `json:"spare,omitempty"`      // state_saved: the claims of earlier attempts stay open
+
+	Claims    []ChildClaim `json:"claims,omitempty"` // children_claimed, as are the two counts
+	Children  int          `json:"children,omitempty"`
+	Unclaimed int          `json:"unclaimed,omitempty"`
+
+	Unread int `json:"unread,omitempty"` // of the job's end
+}
+
+// ChildClaim ties one request of an attempt to a child or a delayed message.
+type ChildClaim struct {
+	Request string `json:"request,omitempty"` // unique within the attempt; "": the child was refused, and is forgotten
+	Work    string `json:"work,omitempty"`    // a hash of what was asked for
+	Name    string `json:"name"`              // says how the child is found, by its key or its ID
+}
+
+// ClaimChildren records claims before their children are created.
+type ClaimChildren struct {
+	AssignmentID core.AssignmentID
+	ActorAttrs
+}
+
+func (c ClaimChildren) decide(j *Job, now time.Time) (Decision, error) {
+	if err := j.checkReader(c.AssignmentID, 0); err != nil || len(c.Claims) == 0 {
+		return Decision{Repeat: true}, err
+	}
+	return one(JobChildrenClaimed, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: &c.ActorAttrs}), nil
+}
+
+// SaveState stores an actor's state and its position in one event.
+type SaveState struct {
+	AssignmentID core.AssignmentID
+	Value        json.RawMessage // see CompactMail
+	Through      uint64
+	Done         FinishMail // the messages that it gives up
+	ActorAttrs
+}
+
+func (c SaveState) decide(j *Job, now time.Time) (Decision, error) {
+	a := j.ActorRecord()
+	switch err := j.checkReader(c.AssignmentID, c.Through); {
+	case err != nil:
+		return Decision{}, err
+	case c.WakeAfter != nil && j.Spec.Retry.NoRetry:
+		return Decision{}, core.Errorf(core.CodeInvalid, "job %s cannot sleep: it was submitted with --no-retry, so it would not run again", j.ID)
+	case c.Through < a.Through:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already saved a state that covers message %d", j.ID, a.Through)
+	}
+	c.Ends, c.Checksum = max(c.Ends, a.Ends), crc32.ChecksumIEEE(c.Value)
+	d, err := c.Done.decide(j, now)
+	return Decision{Events: append(d.Events, JobEvent{JobStateSaved, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: &c.ActorAttrs,
+		Mail: &MailAttrs{Number: c.Through, Bytes: int64(len(c.Value)), Body: c.Value}}})}, err
+}
+
+// ReadMail notes that an attempt has received the messages through a number.
+type ReadMail struct {
+	AssignmentID core.AssignmentID
+	Through      uint64
+}
+
+func (c ReadMail) decide(j *Job, now time.Time) (Decision, error) {
+	a := j.ActorRecord()
+	if err := j.checkReader(c.AssignmentID, c.Through); err != nil || c.Through <= max(a.Read, a.Through, j.Mail().Done) {
+		return Decision{Repeat: true}, err
+	}
+	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through}, Actor: new(ActorAttrs)}), nil
+}
+
+// sleep ends an attempt that has asked to sleep. With a message waiting, it is queued again.
+func (j *Job) sleep(a JobAttrs, now time.Time) Decision {
+	a.Reason, a.Message, a.ExitCode = ReasonSnooze, "until a message or a child's end", nil
+	d := one(JobSlept, now, a)
+	if j.Mail().Last > max(j.Actor.Through, j.Mail().Done) {
+		d.Events = append(d.Events, JobEvent{Type: JobEligible, TS: now})
+	}
+	return d
+}
+
+// awake adds the end of the job's sleep, if any, to a decision.
+func (j *Job) awake(d Decision, now time.Time) Decision {
+	if j.Sleeping() {
+		d.Events = append(d.Events, JobEvent{Type: JobEligible, TS: now})
+	}
+	return d
+}
+
+// maxStrikes is how many messages in a row may be rejected for failures. After that, the actor is broken.
+const maxStrikes = 10
+
+// blamesMessage reports whether a failure that would be final is put down to a message instead:
+// an actor with saved state has failed on it twice in a row, without a reply.
+func (c *Complete) blamesMessage(j *Job) bool {
+	a := j.ActorRecord()
+	return a.Saved > 0 && a.Read > max(a.Through, a.Replied, j.Mail().Done) && a.FailedAt == a.Read && a.Strikes < maxStrikes &&
+		c.Reason == ReasonExit && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
+}
+
+// rejectMessage ends a failed attempt at no cost, and keeps its last message from the next ones.
+func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
+	a.RetryAt = &now
+	rejection := &MailAttrs{Number: j.Actor.Read, Rejected: "it kept failing on this message"}
+	return Decision{Events: []JobEvent{
+		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: new(ActorAttrs)}},
+		{JobAttemptFailed, now, a}}}
+}
+
+// countUnread adds to the event that ends an actor how many messages it will never receive.
+func (j *Job) countUnread(events []JobEvent) {
+	n := int(j.Mail().Last-j.Received()) + len(j.ActorRecord().Timers)
+	for i := range events {
+		if e := &events[i]; n > 0 && (e.Type == JobSucceeded || e.Type == JobFailed || e.Type == JobCanceled) {
+			e.Attrs.Actor = &ActorAttrs{Unread: n}
+		}
+	}
+}
+
+// applyActor follows an event in j.Actor. Only an event with ActorAttrs creates that, so the
+// records of earlier releases stay as they are.
+func (j *Job) applyActor(e *JobEvent) {
+	a, x, m, version := j.ActorRecord(), plain.Value(e.Attrs.Actor), e.Attrs.Mail, j.Version+1
+	switch e.Type {
+	case JobStarted:
+		a.Began, a.Read, a.WakeAfter, a.Stale, a.Unclaimed = version, 0, nil, false, a.Children
+	case JobChildrenClaimed:
+		a.Claims, a.Children, a.Unclaimed = cmp.Or(a.Claims, version), x.Children, x.Unclaimed
+	case JobStateSaved:
+		j.applySaved(&a, &x, m.Number)
+	case JobMessagesRead:
+		a.Read = m.Number
+	case JobMessageReplied:
+		a.Replied = max(a.Replied, m.Number)
+		if a.Read = max(a.Read, m.Number); m.Rejected != "" {
+			a.Rejected, a.Strikes = a.Rejected+1, a.Strikes+1
+			j.clearFailures()
+		}
+	case JobMessageDelayed, JobMessageReceived:
+		a.applyTimer(e, version)
+	case JobAttemptFailed:
+		a.FailedAt = a.Read
+	case JobPreemptRequested:
+		if e.Attrs.Actor != nil { // see Requeue.Restored
+			a.Stale, a.Restored = true, new(j.Mail().Last)
+		}
+	case JobSucceeded, JobFailed, JobCanceled:
+		a.Unread, a.Timers = x.Unread, nil
+	default:
+		return
+	}
+	j.Actor = &a
+}
+
+// applySaved follows a save. A new value clears the losses, as a checkpoint does. A new position
+// or a sleep also clears the failures, which no loop can abuse: each needs something to happen.
+func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
+	advanced := through > a.Through || x.Ends > a.Ends
+	if advanced || x.Checksum != a.Checksum {
+		j.applyRefunded("")
+	}
+	if advanced {
+		j.clearFailures()
+		a.Strikes = 0
+	}
+	a.Saved, a.Checksum, a.Through, a.Ends, a.WakeAfter = j.Version+1, x.Checksum, through, x.Ends, x.WakeAfter
+	if !x.Spare {
+		a.Claims, a.Abandoned, a.Unclaimed = 0, a.Abandoned+a.Unclaimed, 0
+	}
+	a.Children = a.Unclaimed
+}
+
+func (j *Job) applySlept(e *JobEvent) {
+	j.endAttempt(e, EndSnoozed)
+	j.applyRefunded("")
+	j.clearFailures()
+	j.Message = ""
+}
+
+func (j *Job) clearFailures() {
+	for i := range j.Attempts {
+		if t := &j.Attempts[i]; t.Counted == CountFailure {
+			t.Counted = ""
+		}
+	}
+	j.Failures = 0
+}

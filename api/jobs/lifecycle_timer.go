@@ -1,0 +1,53 @@
+package jobs
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// maxTimers bounds an actor's delayed messages, because each of its events rewrites their list.
+const maxTimers = 1000
+
+// delay stores a message that gets its number when it is due.
+func (c *PutMail) delay(j *Job, now time.Time) (Decision, error) {
+	if len(j.ActorRecord().Timers) >= maxTimers {
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s already has %d delayed messages, which is the limit", j.ID, maxTimers)
+	}
+	at := now.Add(c.Delay).Add(time.Millisecond).Truncate(time.Millisecond) // now was rounded down
+	return one(JobMessageDelayed, now, JobAttrs{Principal: c.Principal, RetryAt: &at, Actor: new(ActorAttrs),
+		Mail: &MailAttrs{Bytes: int64(len(c.Body)), Body: c.Body, From: c.From, Key: c.Key}}), nil
+}
+
+// nextTimer returns when the next delayed message is due, or the zero time.
+func (j *Job) nextTimer() time.Time {
+	if j.Actor == nil || len(j.Actor.Timers) == 0 {
+		return time.Time{}
+	}
+	return j.Actor.Timers[0].At
+}
+
+// fireTimers puts the delayed messages that are due into the mailbox.
+func (j *Job) fireTimers(now time.Time) (d Decision) {
+	for i, t := range j.Actor.Timers {
+		if !t.At.After(now) {
+			m := &MailAttrs{Number: j.Mail().Last + uint64(i) + 1, Bytes: t.Bytes, Key: t.Key, Delayed: t.Version}
+			d.Events = append(d.Events, JobEvent{JobMessageReceived, now, JobAttrs{Mail: m}})
+		}
+	}
+	return j.awake(d, now)
+}
+
+func (a *ActorRecord) applyTimer(e *JobEvent, version uint64) {
+	switch m := e.Attrs.Mail; {
+	case e.Type == JobMessageDelayed:
+		a.Timers = append(slices.Clone(a.Timers), Timer{plain.Value(e.Attrs.RetryAt), version, m.Bytes, m.Key})
+		slices.SortStableFunc(a.Timers, func(x, y Timer) int { return x.At.Compare(y.At) })
+	case m.Delayed != 0 && len(a.Timers) > 1:
+		a.Timers = a.Timers[1:]
+	case m.Delayed != 0:
+		a.Timers = nil
+	}
+}

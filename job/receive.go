@@ -1,0 +1,128 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// ReceiveOption changes what [Receive] yields.
+type ReceiveOption func(*entropy.MailQuery)
+
+// WhileChildren ends [Receive] when all children have ended and all messages are read.
+func WhileChildren(q *entropy.MailQuery) { q.WhileChildren = true }
+
+// Ends makes [Receive] also yield the end of each child, in one order with the messages.
+func Ends(q *entropy.MailQuery) { q.Ends = new(uint64) }
+
+// Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep].
+func Idle(d time.Duration) ReceiveOption { return func(q *entropy.MailQuery) { q.Wait = d } }
+
+// After starts [Receive] after the message with a number, such as the one saved with a checkpoint.
+func After(number uint64) ReceiveOption { return func(q *entropy.MailQuery) { q.After = &number } }
+
+// confirmTimeout bounds the last call of a [Receive] whose context may have ended.
+const confirmTimeout = 5 * time.Second
+
+// Receive yields the messages of the current actor in order, and waits for more until ctx ends.
+// Each attempt starts after the last message that is saved or done, and each call continues after
+// the last one that this attempt got.
+//
+// A body that is not a T is yielded as an error beside the rest of its message, and the sequence
+// goes on. If the loop ends there, the message is rejected: its sender and the job's owner are
+// told, and no attempt gets it again. Returning that error restarts the handler at no cost.
+// Any other error ends the sequence.
+func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Message[T], error] {
+	return func(yield func(Message[T], error) bool) {
+		r := Current(ctx)
+		s, err := serviceOf[entropy.ActorService](r)
+		if err != nil {
+			yield(Message[T]{}, err)
+			return
+		}
+		for mail, err := range r.receive(ctx, s, options) {
+			if err != nil {
+				yield(Message[T]{}, err)
+				return
+			}
+			m, err := decodeMail[T](r, &mail)
+			if yield(m, err) {
+				continue
+			}
+			if wrong, ok := errors.AsType[*Verdict](err); ok {
+				wrong.Snooze = s.Reply(ctx, r.JobID, m.Number, entropy.MailReply{Reject: fmt.Sprintf("it is not a %T", m.Body)}) == nil
+			}
+			return
+		}
+	}
+}
+
+// receive yields the actor's history, and moves the attempt's position along.
+func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []ReceiveOption) iter.Seq2[entropy.Mail, error] {
+	return func(yield func(entropy.Mail, error) bool) {
+		q := entropy.MailQuery{JobID: r.JobID, After: r.received.Load(), Wait: math.MaxInt64}
+		for _, option := range options {
+			option(&q)
+		}
+		if q.Ends != nil && !r.ends.CompareAndSwap(nil, q.Ends) {
+			q.Ends = r.ends.Load()
+		}
+		idle, confirmed := q.Wait, q.After
+		defer func() {
+			if q.After != confirmed { // a request confirms the messages before it, which would count as unread
+				last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
+				defer cancel()
+				_, _ = s.Receive(last, entropy.MailQuery{JobID: r.JobID, After: q.After, Limit: 1})
+			}
+		}()
+		for since := time.Now(); ; {
+			q.Wait = max(0, min(idle-time.Since(since), entropy.MaxWait/2))
+			page, err := s.Receive(ctx, q)
+			if err = cmp.Or(context.Cause(ctx), err); err != nil {
+				yield(entropy.Mail{}, err)
+				return
+			}
+			confirmed = q.After
+			if len(page.Messages) == 0 && (q.WhileChildren && page.Children == 0 || time.Since(since) >= idle) {
+				return
+			}
+			for _, mail := range page.Messages {
+				if r.advance(&q, &mail); !yield(mail, nil) {
+					return
+				}
+				since = time.Now()
+			}
+		}
+	}
+}
+
+func (r *Run) advance(q *entropy.MailQuery, mail *entropy.Mail) {
+	if mail.Ended != "" {
+		q.Ends = new(mail.Seq)
+		r.ends.Store(q.Ends)
+	} else {
+		q.After = new(mail.Number)
+		r.received.Store(q.After)
+	}
+}
+
+func decodeMail[T any](r *Run, mail *entropy.Mail) (Message[T], error) {
+	m := Message[T]{Number: mail.Number, Ended: mail.Ended, to: r}
+	if mail.From != "" {
+		m.From = entropy.Attach(r.Own, mail.From)
+	}
+	if mail.Ended != "" {
+		return m, nil
+	}
+	if err := json.Unmarshal(mail.Body, &m.Body); err != nil {
+		return m, &Verdict{Err: fmt.Errorf("message %d is not a %T: %w", m.Number, m.Body, err)}
+	}
+	return m, nil
+}

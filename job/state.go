@@ -1,0 +1,55 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Load returns the state that the current actor saved last, or the zero value.
+func Load[T any](ctx context.Context) (state T, err error) {
+	r := Current(ctx)
+	s, err := serviceOf[entropy.StateService](r)
+	if err != nil {
+		return state, err
+	}
+	saved, err := s.LoadState(ctx, r.JobID)
+	if err != nil || saved.Value == nil {
+		return state, err
+	}
+	if err := json.Unmarshal(saved.Value, &state); err != nil {
+		return state, fmt.Errorf("the saved state is not a %T: %w", state, err)
+	}
+	return state, nil
+}
+
+// Save stores the current actor's state as JSON, at most 64 KiB, together with its position: the
+// next attempt receives only what [Receive] has not yielded so far, and the children that it
+// starts are new. So the state must cover all of that.
+func Save(ctx context.Context, state any) error { return save(ctx, state, false) }
+
+// Sleep is [Save], and returns an error that the handler must return. The actor then gives up its
+// slot until its next message, timer or child's end, when the handler is called again. That
+// spends no attempt.
+func Sleep(ctx context.Context, state any) error {
+	return cmp.Or(save(ctx, state, true), Snooze(0))
+}
+
+func save(ctx context.Context, state any, sleep bool) error {
+	r := Current(ctx)
+	s, err := serviceOf[entropy.StateService](r)
+	if err != nil {
+		return err
+	}
+	saved := entropy.ActorState{Ends: r.ends.Load(), Sleep: sleep}
+	if saved.Value, err = json.Marshal(state); err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "cannot encode the state as JSON: %v", err)
+	}
+	if through := r.received.Load(); through != nil {
+		saved.Through = *through
+	}
+	return s.SaveState(ctx, r.JobID, saved)
+}
