@@ -331,6 +331,36 @@ const OutcomeUnknown = core.OutcomeUnknown
 
 // Package jobs.
 
+// ActorRecord is what an actor keeps from one attempt to the next, beside its Mailbox.
+//
+// See [jobs.ActorRecord].
+type ActorRecord = jobs.ActorRecord
+
+// Timer is a delayed message.
+//
+// See [jobs.Timer].
+type Timer = jobs.Timer
+
+// ActorState is a value that an actor saves, and the position in its history that the value covers.
+//
+// See [jobs.ActorState].
+type ActorState = jobs.ActorState
+
+// EndQuery selects the ends of an actor's descendants.
+//
+// See [jobs.EndQuery].
+type EndQuery = jobs.EndQuery
+
+// EndPage lists jobs in the order in which the journal recorded their ends.
+//
+// See [jobs.EndPage].
+type EndPage = jobs.EndPage
+
+// StateService keeps what an actor needs to continue in its next attempt.
+//
+// See [jobs.StateService].
+type StateService = jobs.StateService
+
 // ArraySpec makes a submission an array: one job, a member, for each index or line.
 //
 // See [jobs.ArraySpec].
@@ -1220,6 +1250,7 @@ const (
 	JobPreempted         = jobs.JobPreempted
 	JobRequeued          = jobs.JobRequeued
 	JobSnoozed           = jobs.JobSnoozed
+	JobSlept             = jobs.JobSlept
 	JobSucceeded         = jobs.JobSucceeded
 	JobFailed            = jobs.JobFailed
 	JobCanceled          = jobs.JobCanceled
@@ -1236,6 +1267,10 @@ const (
 	JobMessageReceived   = jobs.JobMessageReceived
 	JobMessageReplied    = jobs.JobMessageReplied
 	JobMessagesDone      = jobs.JobMessagesDone
+	JobMessagesRead      = jobs.JobMessagesRead
+	JobMessageDelayed    = jobs.JobMessageDelayed
+	JobStateSaved        = jobs.JobStateSaved
+	JobChildrenClaimed   = jobs.JobChildrenClaimed
 	JobSignalRequested   = jobs.JobSignalRequested
 	JobMemberEnded       = jobs.JobMemberEnded
 	JobCheckpointed      = jobs.JobCheckpointed
@@ -1280,6 +1315,31 @@ const (
 	WorkerEvacuating      = jobs.WorkerEvacuating
 	WorkerEvacuationEnded = jobs.WorkerEvacuationEnded
 )
+
+// ActorAttrs is what the events of an actor carry beside MailAttrs.
+//
+// See [jobs.ActorAttrs].
+type ActorAttrs = jobs.ActorAttrs
+
+// ChildClaim ties one request of an attempt to a child or a delayed message.
+//
+// See [jobs.ChildClaim].
+type ChildClaim = jobs.ChildClaim
+
+// ClaimChildren records claims before their children are created.
+//
+// See [jobs.ClaimChildren].
+type ClaimChildren = jobs.ClaimChildren
+
+// SaveState stores an actor's state and its position in one event.
+//
+// See [jobs.SaveState].
+type SaveState = jobs.SaveState
+
+// ReadMail notes that an attempt has received the messages through a number.
+//
+// See [jobs.ReadMail].
+type ReadMail = jobs.ReadMail
 
 // JobSchema is the schema number of the job events written now.
 //
@@ -1597,7 +1657,7 @@ type Sent = jobs.Sent
 // See [jobs.MailQuery].
 type MailQuery = jobs.MailQuery
 
-// MailPage is a run of messages without gaps.
+// MailPage is a run of messages.
 //
 // See [jobs.MailPage].
 type MailPage = jobs.MailPage
@@ -4010,33 +4070,3 @@ type CompletionReplies = service.CompletionReplies
 //
 // See [service.Stored].
 type Stored = service.Stored
-
-type ActorRecord = jobs.ActorRecord
-
-type ActorState = jobs.ActorState
-
-type EndQuery = jobs.EndQuery
-
-type EndPage = jobs.EndPage
-
-type StateService = jobs.StateService
-
-type ChildClaim = jobs.ChildClaim
-
-type ClaimChildren = jobs.ClaimChildren
-
-type SaveState = jobs.SaveState
-
-type ReadMail = jobs.ReadMail
-
-type ActorAttrs = jobs.ActorAttrs
-
-const JobSlept = jobs.JobSlept
-
-const JobMessagesRead = jobs.JobMessagesRead
-
-const JobMessageDelayed = jobs.JobMessageDelayed
-
-const JobStateSaved = jobs.JobStateSaved
-
-const JobChildrenClaimed = jobs.JobChildrenClaimed

@@ -10,7 +10,8 @@ import (
 )
 
 // submitChildren is Submit for an actor. The rules of the tree refuse the call as a whole.
-func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs []admission.Submission, create creator) (results []entropy.SubmitResult, err error) {
+func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs []admission.Submission,
+	create creator) (results []entropy.SubmitResult, err error) {
 	names, err := s.claimChildren(ctx, by, subs)
 	if err != nil {
 		return nil, err

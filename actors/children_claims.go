@@ -20,7 +20,7 @@ func (s *System) childRequests(by *admission.Request, subs []admission.Submissio
 	for i := range subs {
 		h.Local[subs[i].ID] = childkey.Derived(string(subs[i].ID))
 	}
-	requests, works := make([]claims.Request, len(subs)), map[string]string{}
+	requests, works, shared := make([]claims.Request, len(subs)), map[string]string{}, map[string]bool{}
 	var file []any // the work of a job file: its jobs read each other's results, so they are new or known together
 	for i := range subs {
 		sub, r := &subs[i], &requests[i]
@@ -37,16 +37,16 @@ func (s *System) childRequests(by *admission.Request, subs []admission.Submissio
 		if err != nil {
 			return nil, cmp.Or(sub.Ticket.Err(), err)
 		}
-		if other, seen := works[r.Name]; seen && other != r.Work {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "different jobs of one call have the same %.100s; nothing was submitted", strings.Replace(r.Name, ":", " ", 1)).
-				WithHint("give each job its own key, as job.Keys does in Go, or none")
-		}
+		shared[r.Name] = shared[r.Name] || works[r.Name] != "" && works[r.Name] != r.Work
 		works[r.Name], sub.Spec.Labels, file = r.Work, admission.WithLabel(sub.Spec.Labels, childkey.Label, ""), append(file, r.Work)
 	}
 	whole, err := claims.Hash(file...)
 	for i := range subs {
-		if h.Local[subs[i].ID] {
-			requests[i].Work += whole
+		if sub, r := &subs[i], &requests[i]; h.Local[sub.ID] {
+			r.Work += whole
+		} else if sub.ID == "" && shared[r.Name] { // one key for a batch: each item needs its own child
+			sub.IdempotencyKey = string(operation.DerivedID("item", sub.IdempotencyKey, r.Work))
+			r.Name = claims.Key + sub.IdempotencyKey
 		}
 	}
 	return requests, err

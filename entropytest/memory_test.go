@@ -38,6 +38,7 @@ func TestMemoryHasNoOtherMethods(t *testing.T) {
 		entropy.Service
 		entropy.WorkerService
 		entropy.ActorService
+		entropy.StateService
 		entropy.ScheduleUpdater
 		Fabric() entropytest.Fabric
 	}

@@ -81,7 +81,9 @@ func (j *journal) EachDescendant(ctx context.Context, f func(*entropy.Job) error
 func (j *journal) JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error) {
 	events, err := j.Reader.JobEvents(ctx, id, first, last)
 	if j.w.mutant == MailReordered {
-		slices.Reverse(events)
+		for i := range events {
+			events[i].Seq = ^events[i].Seq
+		}
 	}
 	return events, err
 }

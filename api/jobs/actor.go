@@ -8,7 +8,6 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // ActorRecord is what an actor keeps from one attempt to the next, beside its [Mailbox].
@@ -21,6 +20,7 @@ type ActorRecord struct {
 
 	// WakeAfter is set once the attempt has asked to sleep. A child's end with a higher Seq wakes it.
 	WakeAfter *uint64 `json:"wake_after,omitempty"`
+	Spins     int     `json:"spins,omitempty"`  // sleeps since the last progress that a waiting message ended at once
 	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
 
 	Began    uint64 `json:"began,omitempty"`     // version of the newest attempt's start; 0: unknown
@@ -100,13 +100,20 @@ func (j *Job) Received() uint64 {
 func (j *Job) ActorNotes() (notes []string) {
 	a := j.ActorRecord()
 	if a.Unread > 0 {
-		notes = append(notes, fmt.Sprintf("it left %s unread", human.Count(a.Unread, "message")))
+		notes = append(notes, fmt.Sprintf("it left %s unread", messages(a.Unread)))
 	}
 	if a.Rejected > 0 {
-		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle", human.Count(a.Rejected, "message")))
+		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle", messages(a.Rejected)))
 	}
 	if n := a.Unclaimed + a.Abandoned; n > 0 {
 		notes = append(notes, fmt.Sprintf("children of earlier attempts that it has left unclaimed: %d", n))
 	}
 	return notes
+}
+
+func messages(n int) string {
+	if n == 1 {
+		return "1 message"
+	}
+	return fmt.Sprintf("%d messages", n)
 }

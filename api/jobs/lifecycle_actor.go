@@ -83,15 +83,23 @@ func (c ReadMail) decide(j *Job, now time.Time) (Decision, error) {
 	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through}, Actor: new(ActorAttrs)}), nil
 }
 
+// spinBackoff slows down an actor that keeps going to sleep without receiving its messages.
+const spinBackoff = 10 * time.Second
+
 // sleep ends an attempt that has asked to sleep. With a message waiting, it is queued again.
 func (j *Job) sleep(a JobAttrs, now time.Time) Decision {
 	a.Reason, a.Message, a.ExitCode = ReasonSnooze, "until a message or a child's end", nil
-	d := one(JobSlept, now, a)
-	if j.Mail().Last > max(j.Actor.Through, j.Mail().Done) {
-		d.Events = append(d.Events, JobEvent{Type: JobEligible, TS: now})
+	switch {
+	case !j.hasNewMail():
+		return one(JobSlept, now, a)
+	case j.Actor.Spins > 1:
+		a.RetryAt, a.Message = new(now.Add(spinBackoff)), "instead of sleeping, because it has not received its messages"
+		return one(JobSnoozed, now, a)
 	}
-	return d
+	return Decision{Events: []JobEvent{{JobSlept, now, a}, {Type: JobEligible, TS: now}}}
 }
+
+func (j *Job) hasNewMail() bool { return j.Mail().Last > max(j.ActorRecord().Through, j.Mail().Done) }
 
 // awake adds the end of the job's sleep, if any, to a decision.
 func (j *Job) awake(d Decision, now time.Time) Decision {
@@ -142,6 +150,10 @@ func (j *Job) applyActor(e *JobEvent) {
 		a.Claims, a.Children, a.Unclaimed = cmp.Or(a.Claims, version), x.Children, x.Unclaimed
 	case JobStateSaved:
 		j.applySaved(&a, &x, m.Number)
+	case JobSlept:
+		if j.hasNewMail() {
+			a.Spins++
+		}
 	case JobMessagesRead:
 		a.Read = m.Number
 	case JobMessageReplied:
@@ -175,7 +187,7 @@ func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
 	}
 	if advanced {
 		j.clearFailures()
-		a.Strikes = 0
+		a.Strikes, a.Spins = 0, 0
 	}
 	a.Saved, a.Checksum, a.Through, a.Ends, a.WakeAfter = j.Version+1, x.Checksum, through, x.Ends, x.WakeAfter
 	if !x.Spare {

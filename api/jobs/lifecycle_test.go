@@ -103,7 +103,7 @@ func eventFor(typ string, j *jobs.Job) jobs.JobEvent {
 		e.Attrs.AssignmentID = "a1"
 	case jobs.JobAssigned:
 		e.Attrs = jobs.JobAttrs{AssignmentID: "a9", WorkerID: "w9", Attempt: j.Attempt + 1}
-	case jobs.JobStarted, jobs.JobReleased, jobs.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobPreemptRequested, jobs.JobSnoozed:
+	case jobs.JobStarted, jobs.JobReleased, jobs.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobPreemptRequested, jobs.JobSnoozed, jobs.JobSlept:
 		if j.Lease != nil {
 			e.Attrs.AssignmentID = j.Lease.AssignmentID
 		}

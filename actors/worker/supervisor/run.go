@@ -253,6 +253,9 @@ func (r *run) execute(x *spool.Exit) error {
 // spawn starts the process, unless the run was stopped before.
 func (r *run) spawn(b *slot) error {
 	p, err := r.program()
+	if err == nil {
+		err = r.offerCLI(p.env)
+	}
 	if err != nil {
 		return err
 	}

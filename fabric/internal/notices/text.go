@@ -100,6 +100,9 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 		}
 		lines, fields["reason"], fields["cause"] = append(lines, "Cause: "+cause), j.Reason, cause
 	}
+	for _, note := range j.ActorNotes() {
+		lines = append(lines, "Warning: "+note)
+	}
 	a := j.LastAttempt()
 	if fields["exit_code"] = j.ExitCode; a == nil || j.StartedAt == nil {
 		return lines

@@ -166,6 +166,10 @@ func (w *waiter) end(j *entropy.Job) error {
 	if j.State != entropy.Succeeded {
 		w.bad = append(w.bad, j)
 	}
+	for _, note := range j.ActorNotes() {
+		w.bar.clear()
+		w.a.Notef("job %s: %s", cli.JobRef(j), note)
+	}
 	if w.quiet {
 		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded && j.Spec.Batch == nil { // sbatch fetches them
 			ref := cli.JobRef(j)

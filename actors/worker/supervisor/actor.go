@@ -1,0 +1,35 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+)
+
+// offerCLI lets an actor call entropy where that is not installed: it appends a directory with a
+// link to this program to PATH. Another program that embeds a worker is not offered.
+func (r *run) offerCLI(env []string) error {
+	if spec := &r.item.Assignment.Spec; !spec.Actor || spec.Image != "" {
+		return nil
+	}
+	path := slices.IndexFunc(env, func(v string) bool { return strings.HasPrefix(v, "PATH=") })
+	if build, ok := debug.ReadBuildInfo(); !ok || !strings.HasSuffix(build.Path, "/entropy/cmd/entropy") || path < 0 {
+		return nil
+	}
+	dir := filepath.Join(r.temp, ".entropy-bin")
+	program, err := r.e.ownFile(&r.item.As)
+	if err == nil {
+		err = r.item.As.Do(func() error {
+			return cmp.Or(os.MkdirAll(dir, 0o700), os.Symlink(program, filepath.Join(dir, "entropy")))
+		})
+	}
+	if err != nil && !os.IsExist(err) {
+		return ours(fmt.Errorf("offer the entropy command to the actor: %w", err))
+	}
+	env[path] += ":" + dir
+	return nil
+}
