@@ -1,7 +1,6 @@
 package slurmcmd
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -11,20 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
-	"github.com/entropy-fabric/entropy/internal/pages"
 )
-
-// noteRepeat tells the user if a key has returned an existing job, or if a restarted actor has
-// submitted the same work as a new one.
-func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
-	switch keyed := b.sub.IdempotencyKey != ""; {
-	case keyed && !created:
-		return b.noteKnownKey(ctx)
-	case !keyed && submit.InActor(b.a) && b.outer != nil && len(b.outer.Attempts) > 1:
-		return b.warnOfDuplicate(ctx, created)
-	}
-	return nil
-}
 
 // refuseReusedKey fails if this attempt of an actor has used the key for other work, whose result the caller would get.
 func (b *batchJob) refuseReusedKey() error {
@@ -43,7 +29,11 @@ func (b *batchJob) refuseReusedKey() error {
 	})
 }
 
-func (b *batchJob) noteKnownKey(ctx context.Context) error {
+// noteRepeat tells the user if a key has returned an existing job.
+func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
+	if b.sub.IdempotencyKey == "" || created {
+		return nil
+	}
 	j, err := b.service.Job(ctx, b.id)
 	if err != nil {
 		return err
@@ -55,40 +45,6 @@ func (b *batchJob) noteKnownKey(ctx context.Context) error {
 	}
 	if old := j.Spec.Batch; old != nil && j.Spec.Project == nil && old.Dir.Path != b.sub.Spec.Batch.Dir.Path {
 		b.a.Notef("warning: job %s was not shipped, so its files go to %s and not here", b.ref, cli.Printable(old.Dir.Path))
-	}
-	return nil
-}
-
-// warnOfDuplicate warns if this attempt's nth call of a script has created a job, although earlier
-// attempts had n such children already.
-func (b *batchJob) warnOfDuplicate(ctx context.Context, created bool) error {
-	digest, n := scriptDigest(&b.sub.Spec), uint64(0)
-	err := submit.ChangeCounter(b.a, "script-"+digest, func(old *uint64) (uint64, error) {
-		n = *cmp.Or(old, new(uint64)) + 1
-		return n, nil
-	})
-	if err != nil || !created {
-		return err
-	}
-	earlier := make(map[entropy.JobID]bool)
-	filter := entropy.JobFilter{Parent: b.outer.ID, Until: b.outer.LastAttempt().AssignedAt, OmitEnv: true, Fold: true, Limit: entropy.MaxBatch}
-	for j, err := range pages.Jobs(ctx, b.service.Jobs, filter) {
-		if err != nil {
-			return err
-		}
-		if scriptDigest(&j.Spec) != digest {
-			continue
-		}
-		id := j.ID
-		if j.Spec.Array != nil {
-			id = j.Spec.Array.Of
-		}
-		if earlier[id] = true; uint64(len(earlier)) == n {
-			b.a.Notef("warning: an earlier attempt submitted the same script and arguments as job %s; they run again because the directory, "+
-				"its files, the options or the environment differ. To run them once, use --ship and add #ENTROPY --idempotency-key KEY to the script",
-				cli.RefOf(ctx, b.service, id))
-			break
-		}
 	}
 	return nil
 }
