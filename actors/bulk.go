@@ -238,17 +238,21 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 	}
 	slices.Reverse(open) // by index
 	errs := make([]error, len(open))
-	jobdir.Parallel(len(open), func(i int) {
-		part := *o
-		part.id, part.op = open[i].ID, partOf(ctx, o.op, open[i].ID)
-		open[i], errs[i] = s.record(ctx, &part)
-	})
+	changed := make([]*entropy.Job, len(open))
+	for _, running := range []bool{false, true} { // else the others would start in the slots that a cancel frees
+		jobdir.Parallel(len(open), func(i int) {
+			if part := *o; running == (open[i].State == entropy.Running) {
+				part.id, part.op = open[i].ID, partOf(ctx, o.op, open[i].ID)
+				changed[i], errs[i] = s.record(ctx, &part)
+			}
+		})
+	}
 	for _, err := range errs {
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict { // it ended meanwhile
 			return nil, err
 		}
 	}
-	if err := s.awaitRecalls(ctx, open); err != nil {
+	if err := s.awaitRecalls(ctx, changed); err != nil {
 		return nil, err
 	}
 	return s.jobs.Find(ctx, whole.ID)
