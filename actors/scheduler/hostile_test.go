@@ -122,3 +122,22 @@ func TestQueueIsReadAgain(t *testing.T) {
 		}
 	})
 }
+
+// proves LIV-1: a job that was claimed ahead is queued again if its actor never answers the offer.
+func TestUnansweredOfferAhead(t *testing.T) {
+	o := &offers{load: []*entropy.Job{ready("a")}}
+	inScheduler(t, o, func(ref es.Ref) {
+		ctx := context.Background()
+		v, err := ref.Ask(ctx, &Claim{Worker: "w1", Ahead: 1}).Await(ctx)
+		if err != nil || len(v.(*Granted).Ahead) != 1 {
+			t.Errorf("claim: %v, %v", v, err)
+			return
+		}
+		ack := entropy.AckRequest{Items: []entropy.Held{{JobID: "a", AssignmentID: v.(*Granted).Ahead[0].Assignment}}}
+		ref.Ask(ctx, &Confirm{Worker: "w1", AckRequest: ack})
+		<-time.After(2 * answerWithin)
+		if n, err := ref.Ask(ctx, Depth{}).Await(ctx); err != nil || n != 1 || len(o.made) != 1 {
+			t.Errorf("depth %v after %d offers: %v", n, len(o.made), err)
+		}
+	})
+}

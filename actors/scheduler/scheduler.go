@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
@@ -33,6 +34,8 @@ type Actor struct {
 	last    uint64
 	noClaim uint64 // stands for the claim in offers to earmarked jobs
 	broken  error  // why the plan is not loaded
+
+	unanswered map[entropy.JobID]time.Duration // offers to earmarked jobs, with their age
 }
 
 // New returns the actor. It numbers its claims from a random start, so that an
@@ -40,7 +43,7 @@ type Actor struct {
 func New(cfg Config) *Actor {
 	start := rand.Uint64()
 	return &Actor{cfg: cfg, claims: make(map[uint64]*claim), joint: make(map[uint64][]uint64),
-		last: start, noClaim: start, plan: planner.New(new(entropy.Policy), cfg.Now())}
+		last: start, noClaim: start, unanswered: make(map[entropy.JobID]time.Duration), plan: planner.New(new(entropy.Policy), cfg.Now())}
 }
 
 // Receive handles one message.
@@ -141,6 +144,7 @@ func (a *Actor) onCommit(c *es.Context, m *Commit) {
 // onRound looks after those who wait for more room than becomes free by itself.
 func (a *Actor) onRound(c *es.Context) {
 	c.After(roundInterval, round{})
+	a.abandonUnanswered(c)
 	now := a.cfg.Now()
 	a.plan.Reserve(now)
 	a.plan.Note(now)
@@ -188,6 +192,7 @@ func (a *Actor) onConfirm(c *es.Context, m *Confirm) {
 	a.plan.Vacate(m.Worker, m.Ended)
 	for _, h := range m.Items {
 		if x, ok := a.plan.Confirm(m.Worker, h, now); ok {
+			a.unanswered[x.ID] = 0
 			a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: h.AssignmentID, WorkerID: m.Worker, Incarnation: m.Incarnation,
 				TTL: a.cfg.LeaseTTL, Resources: x.Resources, Waited: x.Waited, Acked: true}, a.noClaim, c.Self())
 		}
@@ -250,9 +255,12 @@ func (a *Actor) send(c *es.Context, cl *claim, chosen []planner.Choice) {
 }
 
 func (a *Actor) onAnswer(c *es.Context, m *Answer) {
-	if m.Claim == a.noClaim && m.Err != nil { // of a success it learns by the commit
-		a.refused(c, m)
-		a.match(c)
+	if m.Claim == a.noClaim {
+		delete(a.unanswered, m.ID)
+		if m.Err != nil { // of a success it learns by the commit
+			a.refused(c, m)
+			a.match(c)
+		}
 	}
 	cl := a.claims[m.Claim]
 	if cl == nil || !cl.offered[m.ID] {
@@ -328,6 +336,17 @@ func (a *Actor) abandon(c *es.Context, cl *claim) {
 	}
 	cl.reply.Send(nil, entropy.Errorf(entropy.CodeUnknown, "timed out waiting for %d jobs to confirm their assignment", len(cl.offered)).
 		WithHint("repeat the claim with the same claim_seq"))
+}
+
+// abandonUnanswered looks up the earmarked jobs that have not answered their offer in time. A job
+// whose actor crashed would otherwise keep its room and never be offered again.
+func (a *Actor) abandonUnanswered(c *es.Context) {
+	for _, id := range slices.Sorted(maps.Keys(a.unanswered)) {
+		if a.unanswered[id] += roundInterval; a.unanswered[id] > answerWithin {
+			delete(a.unanswered, id)
+			c.After(0, look{id})
+		}
+	}
 }
 
 // close answers a claim with what it has, once its offers are answered.
