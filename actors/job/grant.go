@@ -11,7 +11,7 @@ func (a *Actor) defersEnd(cmd entropy.JobCommand) bool {
 	if !ok || !a.job.Granted() || end.AssignmentID != a.assignment || a.ackBy <= a.cfg.Listening() {
 		return false
 	}
-	// A worker that has rebooted proves nothing by a later registration without the job.
+	// The first cause stays, so that a later registration does not hide a reboot.
 	if _, known := a.presumed[a.assignment]; !known && (end.Before == 0 || a.job.Lease.Incarnation < end.Before) {
 		a.presumed = map[entropy.AssignmentID]entropy.EndLease{a.assignment: end}
 	}

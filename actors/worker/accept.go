@@ -95,7 +95,8 @@ func (s *session) deliverFirst(ctx context.Context) {
 // claim makes one claim. If its answer is lost it is repeated as it was, so that
 // the set that was meant for it is not lost with it.
 func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entropy.ClaimReply, bool) {
-	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Ahead: ahead, Grants: s.acceptsGrants(), Wait: entropy.Duration(longPoll)}
+	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Ahead: ahead,
+		Grants: s.acceptsGrants(), Wait: entropy.Duration(longPoll)}
 	wait := newBackoff()
 	for ctx.Err() == nil {
 		cctx, cancel := context.WithTimeout(ctx, longPoll+pollSlack)

@@ -147,7 +147,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 	var r *entropy.Registration
 	for life.Err() == nil {
 		if r == nil {
-			recallErr := n.pollGrants(life, true) // a grant that the inventory lacks counts as returned
+			recallErr := n.pollGrants(life, true) // a grant that the inventory lacks loses its lease
 			held, err := n.inventory(life)
 			if err = cmp.Or(err, recallErr); err != nil {
 				n.log.Error("the executor is not responding; the worker cannot register", slog.Any("error", err))

@@ -109,11 +109,9 @@ func (j *Job) returnLate(t *Attempt, now time.Time) Decision {
 
 // endGrant decides on a grant whose lease ends without a report. The loss is free, and the next
 // attempt needs an ACK, so a job that crashes its hosts is caught one attempt later.
+//
+// A registration without the grant does not return it: it may be a dead agent's, and older than the grant.
 func (c EndLease) endGrant(j *Job, now time.Time) Decision {
-	// The worker's spool would have the start, unless its host has rebooted since the claim.
-	if c.Cause == CauseForgotten && !c.Unproven && c.Before == j.Lease.Incarnation+1 {
-		return j.returnGrant(now)
-	}
 	if j.CancelRequested {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: mayHaveStarted + "; its lease ended after the cancel request"})
 	}

@@ -38,11 +38,11 @@ func TestJobsThatKeepTheAck(t *testing.T) {
 
 func TestReturnedGrantIsNoAttempt(t *testing.T) {
 	for name, commands := range map[string][]JobCommand{
-		"returned":        {grantReturned},
-		"three times":     {grantReturned, firstGrant, grantReturned, firstGrant, grantReturned},
-		"after its loss":  {grantExpired, grantReturned},
-		"while awaited":   {EndLease{AssignmentID: "g", Cause: CauseLeaseExpired, Silence: time.Minute, ReassignAfter: 99 * time.Hour}, grantReturned},
-		"agent restarted": {EndLease{AssignmentID: "g", Cause: CauseForgotten, Before: 2}},
+		"returned":         {grantReturned},
+		"three times":      {grantReturned, firstGrant, grantReturned, firstGrant, grantReturned},
+		"after its loss":   {grantExpired, grantReturned},
+		"while awaited":    {EndLease{AssignmentID: "g", Cause: CauseLeaseExpired, Silence: time.Minute, ReassignAfter: 99 * time.Hour}, grantReturned},
+		"registered again": {EndLease{AssignmentID: "g", Cause: CauseForgotten, Before: 2}, grantReturned},
 	} {
 		p := granted(t, commands...)
 		if a := p.next(); a.Attempt != 1 || a.Restarts != 0 || p.Losses+p.Failures != 0 || len(p.Attempts) != 1 || p.Message != "" {
@@ -53,7 +53,7 @@ func TestReturnedGrantIsNoAttempt(t *testing.T) {
 
 func TestLostGrant(t *testing.T) {
 	for _, end := range []EndLease{grantExpired, {Cause: CauseRebooted, Before: 2}, {Cause: CauseWorkerLost},
-		{Cause: CauseForgotten, Before: 2, Unproven: true}, {Cause: CauseForgotten, Before: 3}} {
+		{Cause: CauseForgotten, Before: 2, Unproven: true}, {Cause: CauseForgotten, Before: 2}} {
 		end.AssignmentID = "g"
 		p := granted(t, end, Wake{})
 		if p.State != Pending || p.Losses != 0 || p.Grantable() || p.Retried() || !strings.Contains(p.Attempts[0].Message, "may have started") {

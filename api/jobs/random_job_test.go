@@ -156,9 +156,13 @@ func (r *randomJob) command() jobs.JobCommand {
 		if r.pick(10) == 0 {
 			next = id
 		}
+		var grant jobs.Grant
+		if r.job.Grantable() && r.pick(2) == 0 {
+			grant = jobs.Grant{Pool: 1, Slots: 1}
+		}
 		return jobs.Assign{AssignmentID: next, WorkerID: oneOf[core.WorkerID](r, "w1", "w2", "w3"),
 			Incarnation: uint64(1 + r.pick(3)), ClaimSeq: uint64(r.pick(9)), TTL: 15 * time.Second, Resources: r.spec.Resources,
-			GPUs: oneOf(r, nil, []jobs.GPUShare{{Index: 1, Amount: jobs.Unit / 2}})}
+			GPUs: oneOf(r, nil, []jobs.GPUShare{{Index: 1, Amount: jobs.Unit / 2}}), Grant: grant}
 	case 4, 5:
 		return jobs.Ack{AssignmentID: id, WorkerID: w}
 	case 6:
@@ -308,6 +312,9 @@ func (r *randomJob) checkEvents(t fataler, cmd jobs.JobCommand, d jobs.Decision)
 				t.Fatalf("%#v: failed without a reason", cmd)
 			}
 		default:
+			if e.Attrs.Cause == jobs.CauseReturned {
+				attempt--
+			}
 			if j.Attempt != attempt {
 				t.Fatalf("%s changed the attempt from %d to %d", e.Type, attempt, j.Attempt)
 			}
