@@ -3,6 +3,7 @@ package harness
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -29,6 +30,9 @@ type agent struct {
 	ahead   []entropy.Assignment // claimed ahead
 	vacated []entropy.Held       // ended runs whose slots none of those has taken
 	hungry  bool                 // a run has ended since the last claim
+
+	claimSent time.Duration     // the first try of the newest claim
+	returns   []entropy.Refusal // grants to return after the registration
 }
 
 // startAgent starts the agent process.
@@ -82,9 +86,14 @@ func (a *agent) register() {
 		e.sending = false
 	}
 	h := a.h
-	a.tryRegister(entropy.Registration{Nonce: a.w.name("nonce"), KeyHash: keyOf(entropy.RoleWorker, string(h.id)), BootID: h.bootID,
+	h.recall(math.MaxUint64)
+	a.tryRegister(h.registration(h.inventory()))
+}
+
+func (h *host) registration(inventory []entropy.Held) entropy.Registration {
+	return entropy.Registration{Nonce: h.w.name("nonce"), KeyHash: keyOf(entropy.RoleWorker, string(h.id)), BootID: h.bootID,
 		SpoolID: h.spoolID, Hostname: string(h.id), Slots: h.slots, Labels: h.labels,
-		Resources: entropy.Resources{"cpu": h.cpu}, Inventory: h.inventory()})
+		Resources: entropy.Resources{"cpu": h.cpu}, Inventory: inventory}
 }
 
 func (a *agent) tryRegister(r entropy.Registration) {
@@ -106,6 +115,7 @@ func (a *agent) tryRegister(r entropy.Registration) {
 func (a *agent) registered(r entropy.Registered) {
 	a.w.check.registered(a.h, &r)
 	a.inc = r.Incarnation
+	a.h.recall(0)
 	for _, h := range r.Held {
 		if h.Verdict == entropy.VerdictStop {
 			a.h.stop(h.AssignmentID, entropy.ReasonSuperseded)
@@ -166,6 +176,10 @@ func (a *agent) follow() {
 func (a *agent) obey(d entropy.Directives) {
 	resumed := a.drain && !d.Drain
 	a.drain = d.Drain
+	if d.Recall > a.h.recalled {
+		a.w.tally[tally.GrantsRecalled]++
+		a.h.recall(d.Recall)
+	}
 	for _, s := range d.Stop {
 		a.h.stop(s.AssignmentID, s.Reason)
 	}
@@ -181,9 +195,10 @@ func (a *agent) claim() {
 	if a.inc == 0 || a.claiming || a.drain || want+ahead == 0 {
 		return
 	}
-	a.claiming, a.hungry = true, false
+	a.claiming, a.hungry, a.claimSent = true, false, a.w.now()
 	a.claimSeq++
-	a.tryClaim(entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Wait: entropy.Duration(5 * time.Second)})
+	a.tryClaim(entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.h.acceptsGrants(),
+		Wait: entropy.Duration(5 * time.Second)})
 }
 
 func (a *agent) tryClaim(r entropy.ClaimRequest) {
@@ -201,7 +216,7 @@ func (a *agent) tryClaim(r entropy.ClaimRequest) {
 				mine = append(mine, item)
 			}
 		}
-		a.take(mine)
+		a.take(a.takeGrants(mine))
 		a.ahead = append(a.ahead, v.(entropy.ClaimReply).Ahead...)
 		a.later(time.Millisecond, a.claim)
 	})

@@ -16,7 +16,7 @@ func (s *shape) claimAhead() {
 	s.longestRun, s.horizon, s.keyed, s.isolating = time.Second, 5*time.Second+s.horizon/4, s.keyed/8, s.isolating/8
 }
 
-func (a *agent) free() int { return a.h.slots - a.h.taken() - len(a.claimed) }
+func (a *agent) free() int { return a.h.slots - a.h.taken() - len(a.claimed) + a.h.grants.Running() }
 
 // vacate notes the end of a run, whose result is not on disk yet.
 func (a *agent) vacate(h entropy.Held) {

@@ -180,6 +180,9 @@ func (k *checker) registered(h *host, r *entropy.Registered) {
 
 // granted checks an assignment that a worker was told of.
 func (k *checker) granted(a *entropy.Assignment) {
+	if a.Grant.Slots > 0 {
+		k.w.fail("INV-13", "%s is granted to a worker that takes no grants", a.JobID)
+	}
 	k.Promised("the grant of "+string(a.AssignmentID), k.Assignment(a.JobID, a.AssignmentID) != nil)
 }
 
@@ -192,6 +195,9 @@ func (k *checker) acked(a *entropy.Assignment) {
 // starts checks the start of a run.
 func (k *checker) starts(h *host, a *entropy.Assignment, r *run) {
 	k.Started(&invariant.Run{Assignment: a, Worker: h.id, Over: func() bool { return r.over }, Suspended: func() bool { return h.plane.paused }}, h.slots)
+	if limit := k.w.shape.maxRunning; limit > 0 && len(k.Planned()) > limit {
+		k.w.fail("J-9", "%s starts %s beyond the queue's limit of %d", h.id, a.JobID, limit)
+	}
 }
 
 // atRest reports whether everything has come to its end.

@@ -20,11 +20,13 @@ type client struct {
 	link  simnet.Link
 	open  int // calls whose outcome is not known
 	known map[entropy.JobID]bool
+	held  map[entropy.JobID]bool
 }
 
 func newClient(w *world) *client {
 	p := &plane{name: "client"}
-	return &client{w: w, plane: p, link: simnet.Link{Name: "client"}, known: make(map[entropy.JobID]bool)}
+	return &client{w: w, plane: p, link: simnet.Link{Name: "client"}, known: make(map[entropy.JobID]bool),
+		held: make(map[entropy.JobID]bool)}
 }
 
 // begin has f run after d; the history does not end before f has begun.
@@ -42,6 +44,9 @@ func (cl *client) start() {
 		n := min(left, 1+w.rng.IntN(3))
 		var subs []entropy.Submission
 		at := w.between(0, w.shape.horizon*2/3)
+		if w.shape.grants { // so that a queue forms
+			at /= 8
+		}
 		for range n {
 			subs = append(subs, cl.submission(left, at))
 			left--
@@ -217,6 +222,7 @@ func (cl *client) cancel(id entropy.JobID, op string) {
 			cl.begin(time.Second, func() { cl.cancel(id, op) })
 		case "":
 			cl.w.check.Promised("the cancellation of "+string(id), j.CancelAsked || j.Ended == entropy.JobCanceled)
+			cl.w.check.Withdrawn(j)
 		case entropy.CodeConflict:
 			cl.w.check.Promised("the end of "+string(id), j.Ended != "")
 		default:
@@ -308,6 +314,7 @@ func (w *world) drawSpec() entropy.JobSpec {
 	}
 	w.drawWishes(&s)
 	w.drawTimes(&s)
+	w.makeAlike(&s)
 	return s
 }
 

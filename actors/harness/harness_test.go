@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -170,11 +171,11 @@ func TestHarnessMutants(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	began := time.Now()
 	t.Run("each", func(t *testing.T) {
-		for _, m := range mutants {
+		for _, m := range slices.Concat(mutants, grantMutants) {
 			t.Run(string(m), func(t *testing.T) {
 				t.Parallel()
 				for i := range 200 {
-					if r := watched(t, options{seed: *seed + uint64(i), mutant: m}); r.broken != nil {
+					if r := watched(t, options{seed: *seed + uint64(i), mutant: m, grants: slices.Contains(grantMutants, m)}); r.broken != nil {
 						t.Logf("history %d (seed %d): %v", i+1, r.seed, r.broken)
 						return
 					}

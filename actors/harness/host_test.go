@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simgrant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
@@ -32,6 +33,9 @@ type host struct {
 	spooled uint64
 	started map[entropy.AssignmentID]bool // on disk
 	decided map[entropy.AssignmentID]entropy.Verdict
+
+	grants   simgrant.Queue
+	recalled uint64 // see entropy.Directives.Recall
 }
 
 // run is one execution.
@@ -90,7 +94,7 @@ func (h *host) reboot(down time.Duration) {
 	for _, r := range h.runs {
 		r.over = true
 	}
-	h.runs = nil
+	h.runs, h.grants = nil, simgrant.Queue{}
 	before := len(h.spool)
 	h.spool = slices.DeleteFunc(h.spool, func(e *entry) bool { return !e.durable })
 	h.w.tally[tally.ResultLostUnsynced] += before - len(h.spool)
@@ -241,6 +245,9 @@ func (h *host) exit(r *run) {
 		c.Outcome, c.Reason, c.ExitCode = entropy.OutcomeFailed, entropy.ReasonExit, &code
 	default:
 		c.ExitCode = &code
+		if s.grants {
+			c.Usage = &entropy.Usage{Wall: entropy.Duration(s.longestRun / 8)} // too low, so that many grants wait
+		}
 		if len(r.spec.Artifacts) > 0 {
 			content := contentOf(r.held.JobID)
 			c.Artifacts = []entropy.Artifact{{Name: "result", SHA256: hashOf(content), Size: int64(len(content))}}
@@ -271,6 +278,7 @@ func (h *host) finish(r *run, c entropy.Completion) {
 	e := &entry{completion: c, agent: h.agent}
 	h.spool = append(h.spool, e)
 	w.check.Spooled(&c)
+	h.advance()
 	if h.agent != nil {
 		h.agent.vacate(r.held)
 	}

@@ -18,10 +18,17 @@ const (
 	StartBeforeAck    mutant = "start-before-ack"    // a claimed assignment starts without waiting for its ACK
 	ContractIgnored   mutant = "contract-ignored"    // a job that must stop runs on when its lease cannot be trusted
 
+	// Those of grants.
+	GrantNeverExpires mutant = "grant-never-expires" // a grant starts however late it is
+	PoolIgnored       mutant = "pool-ignored"        // a pool runs one job more than it has slots
+	StartedReturned   mutant = "started-returned"    // a grant is returned after its start
+
 	// Those of job trees.
 	MailReordered  mutant = "mail-reordered"  // the journal returns messages newest first
 	LinksForgotten mutant = "links-forgotten" // a restart forgets which jobs have ancestors
 )
+
+var grantMutants = []mutant{GrantNeverExpires, PoolIgnored, StartedReturned}
 
 var mutants = []mutant{ReplyBeforeCommit, ClaimAgain, ClaimForgotten, StaleHeartbeat, NoFencing, TornRecovery, LivenessStale,
 	SpoolForgetsEarly, ReportBeforeSync, StartBeforeAck, ContractIgnored}

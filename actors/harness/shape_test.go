@@ -36,7 +36,9 @@ type shape struct {
 	held                                 float64
 	policies                             int
 
-	ahead bool // workers claim ahead
+	ahead      bool // workers claim ahead
+	grants     bool // and some take grants
+	maxRunning int  // of the default queue; 0: no limit
 }
 
 // drawShape draws a mix. Every kind of fault is absent in some seeds, so that

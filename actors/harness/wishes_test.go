@@ -46,12 +46,17 @@ func (w *world) drawWishes(s *entropy.JobSpec) {
 // hold keeps a job back and lets it go later. Nobody looks after it: a duplicate
 // of the hold that acted after the release would keep the job for ever (J-5).
 func (cl *client) hold(id entropy.JobID) {
+	if cl.held[id] { // the release of one hold would end the other
+		return
+	}
+	cl.held[id] = true
 	back, people := cl.w.name("release"), 1+cl.w.rng.IntN(2)
 	for range people {
 		op := cl.w.name("hold")
 		cl.treat("hold", id, func(ctx context.Context, s *actors.System) (*entropy.Job, error) {
 			return s.Hold(ctx, id, entropy.Operation{ID: op})
 		}, func(j *invariant.Job) bool { return j.Fold.Held }, func() {
+			cl.w.check.Withdrawn(cl.w.check.Job(id))
 			if people--; people > 0 { // the other finds it held
 				return
 			}
@@ -128,7 +133,7 @@ func (k *checker) hasCPUs(j *invariant.Job, w entropy.WorkerID) {
 	}
 	used := j.Spec.Resources["cpu"]
 	for _, o := range k.Jobs() {
-		if o != j && o.Live != nil && o.Live.Worker == w && !o.Live.Vacated && o.Depth() == j.Depth() {
+		if o != j && o.Live != nil && o.Live.Worker == w && !o.Live.Vacated && !o.Live.Granted && o.Depth() == j.Depth() {
 			used += o.Spec.Resources["cpu"]
 		}
 	}
@@ -159,5 +164,6 @@ func (k *checker) settled() bool {
 // waits reports whether a job may have to wait for others, for longer than
 // anybody can tell.
 func (k *checker) waits(j *invariant.Job) bool {
-	return len(j.Spec.After) > 0 || j.Spec.ConcurrencyKey != "" || j.Spec.Resources != nil || j.Fold.Held || k.policy.MaxRetrying > 0 || k.w.forest != nil
+	return len(j.Spec.After) > 0 || j.Spec.ConcurrencyKey != "" || j.Spec.Resources != nil || j.Fold.Held || k.policy.MaxRetrying > 0 || k.w.forest != nil ||
+		k.w.shape.maxRunning > 0
 }

@@ -111,6 +111,7 @@ type options struct {
 	mutant  mutant
 	trees   bool // jobs are actors
 	ahead   bool // jobs are short and many, and workers claim ahead
+	grants  bool // likewise, and some workers take grants
 	verbose bool // keep the whole trace
 }
 
@@ -139,6 +140,9 @@ func newWorld(o options) *world {
 	if o.ahead {
 		w.shape.claimAhead()
 	}
+	if o.grants {
+		w.shape.takeGrants()
+	}
 	if o.trees {
 		w.forest = newForest(w)
 	}
@@ -161,7 +165,11 @@ func (w *world) start() {
 	for _, h := range w.hosts {
 		w.after(nil, w.between(0, 500*time.Millisecond), h.boot)
 	}
-	w.client.start()
+	if w.shape.maxRunning > 0 {
+		w.client.startLimited()
+	} else {
+		w.client.start()
+	}
 	w.scheduleFaults()
 	w.after(nil, w.shape.horizon, w.heal)
 	w.watch()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -23,6 +24,8 @@ type agent struct {
 	ahead   []entropy.Assignment // claimed ahead
 	vacated []entropy.Held       // ended runs whose slots none of those has taken
 	hungry  bool                 // a run has ended since the last claim
+
+	claimSent time.Duration // the first try of the newest claim
 }
 
 // startAgent starts the agent process.
@@ -78,6 +81,7 @@ func (a *agent) register() {
 	for _, e := range a.wk.spool {
 		e.sending = false
 	}
+	a.wk.recall(math.MaxUint64)
 	a.tryRegister(a.w.name("nonce"))
 }
 
@@ -99,6 +103,7 @@ func (a *agent) tryRegister(nonce string) {
 func (a *agent) registered(r *entropy.Registered) {
 	a.w.check.Promised("registration", a.w.check.Worker(r.WorkerID).Incarnation >= r.Incarnation)
 	a.inc = r.Incarnation
+	a.wk.recall(0)
 	for _, h := range r.Held {
 		if h.Verdict == entropy.VerdictStop {
 			a.wk.stop(h.AssignmentID, entropy.ReasonSuperseded)
@@ -119,6 +124,7 @@ func (a *agent) beat() {
 			return
 		}
 		answer := v.(*entropy.HeartbeatReply)
+		a.wk.recall(max(a.wk.recalled, answer.Directives.Recall))
 		stops := answer.Directives.Stop
 		for _, held := range h.Held {
 			if r := a.wk.running(held.AssignmentID); r != nil {
@@ -145,9 +151,10 @@ func (a *agent) claim() {
 	if a.inc == 0 || a.claiming || want+ahead == 0 {
 		return
 	}
-	a.claiming, a.hungry = true, false
+	a.claiming, a.hungry, a.claimSent = true, false, a.w.now
 	a.claimSeq++
-	a.tryClaim(&entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Wait: entropy.Duration(5 * time.Second)})
+	a.tryClaim(&entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Grants: a.wk.acceptsGrants(),
+		Wait: entropy.Duration(5 * time.Second)})
 }
 
 func (a *agent) tryClaim(r *entropy.ClaimRequest) {
@@ -158,11 +165,12 @@ func (a *agent) tryClaim(r *entropy.ClaimRequest) {
 		}
 		a.claiming = false
 		if err == nil {
-			for _, item := range v.(*entropy.ClaimReply).Assignments {
+			for _, item := range a.wk.grants.Add(v.(*entropy.ClaimReply).Assignments, r.ClaimSeq, a.claimSent) {
 				if !item.Revoked {
 					a.take(&item)
 				}
 			}
+			a.wk.advance()
 			a.ahead = append(a.ahead, v.(*entropy.ClaimReply).Ahead...)
 		}
 		pause := time.Millisecond

@@ -15,7 +15,9 @@ func (s *shape) shorten() {
 	s.keyed /= 8
 }
 
-func (a *agent) free() int { return a.wk.slots - len(a.wk.runs) - len(a.claimed) }
+func (a *agent) free() int {
+	return a.wk.slots - len(a.wk.runs) - len(a.claimed) + a.wk.grants.Running()
+}
 
 // vacate notes the end of a run, whose result is not on disk yet.
 func (a *agent) vacate(h entropy.Held) { a.vacated, a.hungry = append(a.vacated, h), true }

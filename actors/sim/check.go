@@ -102,8 +102,10 @@ func (k *checker) granted(j *invariant.Job, cmd entropy.JobCommand) {
 	switch cmd.(type) {
 	case entropy.Cancel:
 		k.Promised("the cancellation of "+string(j.ID), j.CancelAsked || j.Ended == entropy.JobCanceled)
+		k.Withdrawn(j)
 	case entropy.Hold:
 		k.Promised(what, j.Held || j.Ended != "")
+		k.Withdrawn(j)
 	case entropy.Unhold:
 		k.Promised(what, !j.Held || j.Ended != "")
 	}

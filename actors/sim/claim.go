@@ -10,7 +10,9 @@ type openClaim struct {
 	want     int
 	wantMore int // ahead; 0 once that was looked at
 	ahead    []entropy.Assignment
-	granting int // grants under way
+	granting int    // grants under way
+	grants   bool   // the worker accepts jobs that start without an ACK
+	recalled uint64 // see entropy.Directives.Recall
 	done     bool
 	items    []entropy.Held // the set it was answered with
 	granted  []entropy.Assignment
@@ -56,8 +58,8 @@ func (s *session) claimedBefore(m *entropy.ClaimRequest, reply func(any, error))
 }
 
 func (s *session) openClaim(m *entropy.ClaimRequest, reply func(any, error)) {
+	cl := &openClaim{seq: m.ClaimSeq, want: m.Want, wantMore: m.Ahead, grants: m.Grants, recalled: s.recalled(), waiters: []func(any, error){reply}}
 	s.dropClaim()
-	cl := &openClaim{seq: m.ClaimSeq, want: m.Want, wantMore: m.Ahead, waiters: []func(any, error){reply}}
 	s.claim = cl
 	s.c.after(m.Wait.D(), func() {
 		if s.claim == cl && !cl.done && cl.granting == 0 {

@@ -22,6 +22,9 @@ func (cl *client) start(w *world) {
 	for i := range w.shape.jobs {
 		sub := entropy.Submission{ID: entropy.JobID("j" + strconv.Itoa(i+1)), Spec: w.drawSpec(i)}
 		at := w.between(0, w.shape.horizon*2/3)
+		if w.cfg.grants { // so that a queue forms
+			at /= 8
+		}
 		cl.open++
 		w.at(at, func() { cl.submit(sub) })
 		soon := func(share float64, f func()) {

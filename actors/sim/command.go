@@ -26,6 +26,10 @@ func (c *control) exec(principal string, id entropy.JobID, cmd entropy.JobComman
 
 // decide is the loop of the fabric: decide, append, apply, and only then reply.
 func (c *control) decide(a *actor, principal string, cmd entropy.JobCommand, then outcome) {
+	if _, ends := cmd.(entropy.EndLease); ends && c.mayStart(a) { // its timer ends it later
+		then(entropy.Decision{Repeat: true}, nil)
+		return
+	}
 	base, cmd := c.w.mutate(a.job, c.informed(a.job, cmd))
 	now := c.now()
 	if _, ok := cmd.(entropy.Wake); ok {

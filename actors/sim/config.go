@@ -17,7 +17,8 @@ type Config struct {
 	Trace   bool  // write down what happens; Report.Tail is empty without it
 	Tail    int   // how many of the last events to keep for the report; 0 means 50
 
-	swarm bool // the seed chooses the planner
+	grants bool // with Ahead: most jobs are alike, and some workers take grants
+	swarm  bool // the seed chooses the planner
 }
 
 func (c Config) withDefaults() Config {

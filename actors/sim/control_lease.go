@@ -17,7 +17,7 @@ func (c *control) follow(a *actor, d *entropy.Decision) {
 	case l.AssignmentID != a.assignment:
 		a.assignment, a.renewedAt, a.ackBy = l.AssignmentID, c.listening(), 0
 		if !l.Acked {
-			a.ackBy = c.w.now + a.job.Spec.AckTimeoutOrDefault()
+			a.ackBy = c.w.now + a.job.AckTimeout()
 		}
 		c.arm(a)
 	case l.Acked && a.ackBy != 0: // the ACK renews the lease
@@ -47,7 +47,9 @@ func (c *control) arm(a *actor) {
 	a.leaseTimer++
 	timer := a.leaseTimer
 	left := c.leaseLeft(a)
-	if a.ackBy != 0 {
+	if a.job.Granted() {
+		left = max(left, a.ackBy-c.w.now)
+	} else if a.ackBy != 0 {
 		left = min(left, a.ackBy-c.w.now)
 	}
 	c.after(max(left, time.Millisecond), func() {
@@ -74,12 +76,12 @@ func (c *control) leaseTick(a *actor) {
 	l := a.job.Lease
 	switch {
 	case l == nil: // it has ended at this very instant
-	case a.busy:
+	case a.busy, c.mayStart(a):
 		c.arm(a)
 	case c.leaseLeft(a) <= 0:
 		c.w.note("lease of %s %s on %s expires", a.id, l.AssignmentID, l.WorkerID)
 		c.exec(byControl, a.id, entropy.EndLease{AssignmentID: a.quietest(), Cause: entropy.CauseLeaseExpired}, again)
-	case a.ackBy != 0 && a.ackBy <= c.w.now:
+	case a.ackBy != 0 && a.ackBy <= c.w.now && !a.job.Granted():
 		c.exec(byControl, a.id, entropy.GiveBack{AssignmentID: l.AssignmentID, WorkerID: l.WorkerID, Cause: entropy.CauseNoAck}, again)
 	default:
 		c.arm(a)
@@ -211,7 +213,7 @@ func (c *control) renew(s *session, h entropy.Held) {
 	switch {
 	case c.renewed(s, a, h.AssignmentID):
 		c.w.check.renewed(s.id, h, c.w.check.listened()-s.overlooked())
-		if !a.job.Ending() {
+		if granted := a.job.Granted(); granted && h.Spooled || !granted && !a.job.Ending() {
 			return
 		}
 	case h.Spooled:
@@ -277,7 +279,7 @@ func (c *control) heed(s *session) {
 	}
 	for _, a := range c.order {
 		l := a.job.Lease
-		if l == nil || l.WorkerID != s.id || !l.Acked || a.busy {
+		if l == nil || l.WorkerID != s.id || !l.Acked && !a.job.Granted() || a.busy {
 			continue
 		}
 		c.exec(byControl, a.id, entropy.EndLease{AssignmentID: l.AssignmentID, Cause: entropy.CauseWorkerLost}, func(d entropy.Decision, err error) {

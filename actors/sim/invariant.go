@@ -16,7 +16,7 @@ const (
 	SpoolKept         = "INV-10" // a spool entry goes only when it was decided
 	Budgets           = "INV-11" // failures and losses within their limits, each attempt counted once
 	Capacity          = "INV-12" // nobody holds or runs more than the worker has
-	StartAfterDurable = "INV-13" // nothing starts before its ACK is durable, or twice
+	StartAfterDurable = "INV-13" // nothing starts before its ACK or grant is durable, or twice
 	Authority         = "INV-14" // every event was caused by one who may
 	Clocks            = "INV-17" // a step of the wall clock moves no wait that is a duration
 	MembersTogether   = "INV-18" // members of a job on several hosts are assigned in one step, start when all have accepted, and end together

@@ -57,7 +57,7 @@ func (c *control) match() {
 			c.freeSilent()
 		}
 		cl := s.claim
-		picked := c.planner.Pick(s.id, cl.want, c.now())
+		picked := c.pick(s, cl)
 		c.w.check.picked(c, s.worker, picked)
 		cl.granting = len(picked)
 		for _, ch := range picked {
@@ -68,6 +68,7 @@ func (c *control) match() {
 		}
 		c.earmark(s, cl)
 	}
+	c.recall()
 }
 
 // freeSilent is a mutant's doing: what a silent worker holds is taken for free.
@@ -100,10 +101,13 @@ func (c *control) preempt() {
 
 func (c *control) grant(s *session, cl *openClaim, ch planner.Choice) {
 	cmd := entropy.Assign{AssignmentID: c.newAssignment(), WorkerID: s.id, Incarnation: s.worker.Incarnation,
-		ClaimSeq: cl.seq, TTL: c.w.shape.ttl, Resources: ch.Resources, GPUs: ch.GPUs}
+		ClaimSeq: cl.seq, TTL: c.w.shape.ttl, Resources: ch.Resources, GPUs: ch.GPUs, Grant: ch.Grant}
 	c.exec(byControl, ch.ID, cmd, func(_ entropy.Decision, err error) {
 		c.offered(c.jobs[ch.ID], err)
 		c.granted(s, cl, c.jobs[ch.ID].job, cmd.AssignmentID, err)
+		if ch.Grant.Slots > 0 {
+			c.w.disturb(c.host(s), ch.ID)
+		}
 	})
 }
 

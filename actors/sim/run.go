@@ -101,6 +101,9 @@ func (wk *worker) exit(r *run) {
 		c.Outcome, c.Reason, c.ExitCode = entropy.OutcomeFailed, entropy.ReasonExit, &code
 	default:
 		c.ExitCode = &code
+		if wk.w.cfg.grants {
+			c.Usage = &entropy.Usage{Wall: entropy.Duration(wk.w.now - r.started)}
+		}
 	}
 	wk.end(r, c)
 }
@@ -120,6 +123,7 @@ func (wk *worker) end(r *run, c entropy.Completion) {
 	wk.w.happens('o', string(c.AssignmentID))
 	wk.w.note("%s ended %s %s: %s %s", wk.id, c.JobID, c.AssignmentID, c.Outcome, c.Reason)
 	wk.sync(e)
+	wk.advance()
 	if wk.agent != nil && wk.w.cfg.Ahead {
 		wk.agent.vacate(r.held)
 	}

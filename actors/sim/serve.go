@@ -54,6 +54,7 @@ func (c *control) serve(from *session, body any, reply func(any, error)) {
 		if r, err := from.onBeat(m); err != nil {
 			reply(nil, err)
 		} else {
+			r.Directives.Recall = from.recalled()
 			reply(r, nil)
 		}
 	case *entropy.ClaimRequest:
@@ -69,7 +70,8 @@ func (c *control) serve(from *session, body any, reply func(any, error)) {
 	case *submitRequest:
 		c.onSubmit(m, reply)
 	case *wishRequest:
-		c.once(m.op, reply, func(reply func(any, error)) {
+		answer := func(v any, err error) { c.awaitRecall(m.id, func() { reply(v, err) }) }
+		c.once(m.op, answer, func(reply func(any, error)) {
 			c.exec(byClient, m.id, m.cmd, func(_ entropy.Decision, err error) { reply(&entropy.Job{ID: m.id}, err) })
 		})
 	case *operateRequest:

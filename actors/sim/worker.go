@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simgrant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
@@ -37,6 +38,9 @@ type worker struct {
 	spoolID string
 	spooled uint64
 	started map[entropy.AssignmentID]bool // on disk
+
+	grants   simgrant.Queue
+	recalled uint64 // see entropy.Directives.Recall
 }
 
 // run is one execution.
@@ -107,7 +111,7 @@ func (wk *worker) powerOff() {
 	for _, r := range wk.runs {
 		r.over = true
 	}
-	wk.runs = nil
+	wk.runs, wk.grants = nil, simgrant.Queue{}
 	before := len(wk.spool)
 	wk.spool = slices.DeleteFunc(wk.spool, func(e *entry) bool { return !e.durable })
 	wk.w.tally[ResultLostUnsynced] += before - len(wk.spool)

@@ -105,6 +105,9 @@ func newWorld(cfg Config) *world {
 	if w.shape = drawShape(w.rng); cfg.Ahead {
 		w.shape.shorten()
 	}
+	if cfg.grants {
+		w.shape.favorGrants()
+	}
 	w.net = simnet.Network{Slowest: 5 * time.Millisecond, Now: func() time.Duration { return w.now }, Chance: w.chance, Between: w.between}
 	if !cfg.Calm {
 		w.net.Faults = simnet.Faults{Drop: w.shape.drop, Duplicate: w.shape.dup, Late: w.shape.late, Latest: w.shape.latest}

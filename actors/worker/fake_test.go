@@ -64,6 +64,7 @@ type fakeJob struct {
 	gpus       []entropy.GPUShare
 	from       []entropy.Checkpoint
 	acked      bool
+	granted    bool // it may run without an ACK
 	expires    time.Time
 	lost       bool
 	stopped    bool // superseded: its worker was told to stop
@@ -317,7 +318,7 @@ func (f *fabric) Heartbeat(_ context.Context, h entropy.Heartbeat) (entropy.Hear
 	f.beats++
 	f.lastHeld = h.Held
 	for _, held := range h.Held {
-		if j := f.byID[held.AssignmentID]; j != nil && j.acked && !j.stopped {
+		if j := f.byID[held.AssignmentID]; j != nil && (j.acked || j.granted) && !j.stopped {
 			j.expires, j.lost = time.Now().Add(f.ttl-f.deduct), false
 		} else if !held.Spooled {
 			f.stops[held.AssignmentID] = entropy.ReasonSuperseded

@@ -31,6 +31,9 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "doomed-agent" {
 		doomedAgent(os.Args[2])
 	}
+	if len(os.Args) > 2 && os.Args[1] == "granted-agent" {
+		grantedAgent(os.Args[2])
+	}
 	if len(os.Args) > 2 && os.Args[1] == "image-agent" {
 		imageAgent(os.Args[2])
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // authorized checks that whoever caused an event may: a worker speaks of its own
@@ -14,7 +15,7 @@ func (k *Checker) authorized(j *Job, by string, e *entropy.JobEvent) {
 		k.authorizedCrew(j, by, e)
 		return
 	}
-	workers := e.Type == entropy.JobStarted || e.Type == entropy.JobReattached || a.Outcome != "" ||
+	workers := e.Type == entropy.JobStarted || e.Type == entropy.JobReattached || a.Outcome != "" || a.Cause == entropy.CauseReturned ||
 		e.Type == entropy.JobReleased && (a.Cause == entropy.CauseRefused || a.Cause == entropy.CauseTransient)
 	if workers {
 		if m := j.assignment(a.AssignmentID); m == nil || string(m.Worker) != by {
@@ -43,6 +44,12 @@ func (k *Checker) once(j *Job, e *entropy.JobEvent) {
 // follow is the checker's own idea of what each event may do.
 func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 	a := &d.Attrs
+	if a.Cause == entropy.CauseReturned {
+		k.returned(j, d)
+	}
+	if (d.Type == entropy.JobCancelRequested || d.Type == entropy.JobHeld) && j.Fold.Granted() {
+		k.conf.Reached(tally.GrantWithdrawn)
+	}
 	switch d.Type {
 	case entropy.JobSubmitted:
 		if j.Submitted {
@@ -69,7 +76,7 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 		k.ended(j, d)
 	case entropy.JobReattached:
 		if m := k.mayReturn(j, a.AssignmentID, "reattached"); m != nil {
-			m.counted, m.reattached, j.Live = "", true, m
+			m.counted, m.reattached, m.Acked, j.Live = "", true, true, m
 			k.keyed(j, "given back")
 		}
 	case entropy.JobCancelRequested:
@@ -107,8 +114,8 @@ func (k *Checker) assigned(j *Job, a *entropy.JobAttrs) {
 	if j.Live != nil {
 		k.fail(leaseExclusivity, "%s is assigned as %s while %s is live", j.ID, a.AssignmentID, j.Live.ID)
 	}
-	if a.Attempt != len(j.Assignments)+1 {
-		k.fail(leaseExclusivity, "%s: attempt %d after %d", j.ID, a.Attempt, len(j.Assignments))
+	if attempts := len(j.Assignments) - j.returns; a.Attempt != attempts+1 {
+		k.fail(leaseExclusivity, "%s: attempt %d after %d", j.ID, a.Attempt, attempts)
 	}
 	if j.assignment(a.AssignmentID) != nil {
 		k.fail(leaseExclusivity, "%s: assignment %s is not new", j.ID, a.AssignmentID)
@@ -119,6 +126,9 @@ func (k *Checker) assigned(j *Job, a *entropy.JobAttrs) {
 	k.independent(j, entropy.JobAssigned)
 	j.Live = &Assignment{ID: a.AssignmentID, Worker: a.WorkerID, resources: a.Resources, gpus: a.GPUs}
 	j.Assignments = append(j.Assignments, j.Live)
+	if a.Grant.Slots > 0 {
+		k.granted(j, a)
+	}
 	k.together(j, a)
 	k.fits(j, j.Live)
 	k.keyed(j, "assigned")
@@ -147,7 +157,7 @@ func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 	slots, used := 0, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
 	add := func(m *Assignment) {
-		if m.Worker != of.Worker || m.Ended || m.Vacated {
+		if m.Worker != of.Worker || m.Ended || m.Vacated || m.Granted { // runsFit checks grants
 			return
 		}
 		slots++
@@ -206,6 +216,10 @@ func (k *Checker) acked(j *Job, a *entropy.JobAttrs) {
 // ended follows an attempt's end that does not end the job.
 func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
 	a := &d.Attrs
+	if m := j.Live; d.Type == entropy.JobLost && m != nil && m.ID == a.AssignmentID && m.Granted && !m.Acked {
+		k.lostGrant(j, a)
+		return
+	}
 	if j.Live == nil || j.Live.ID != a.AssignmentID || !j.Live.Acked {
 		k.fail(fencing, "%s: %s names %s, which is not the live and ACKed assignment", j.ID, d.Type, a.AssignmentID)
 		return

@@ -14,7 +14,7 @@ type Job struct {
 	Submitted   bool
 	Spec        entropy.JobSpec
 	Fold        *entropy.Job  // the journal's events, replayed by the real Apply
-	Assignments []*Assignment // one per attempt, oldest first
+	Assignments []*Assignment // one per attempt or returned grant, oldest first
 	Live        *Assignment   // the one that holds the lease, or nil
 	CancelAsked bool
 	Held        bool
@@ -22,6 +22,7 @@ type Job struct {
 
 	lastAcked *Assignment
 	acks      int
+	returns   int // of grants
 }
 
 // Assignment is the checker's model of an assignment. An attempt of a multi-node job
@@ -33,8 +34,10 @@ type Assignment struct {
 	Decided bool // the journal has a verdict on its completion
 	Ended   bool // the journal has the end of this member
 	Vacated bool // its worker has given its room to a job that was claimed ahead
+	Granted bool // it may start without an ACK
 
 	reattached bool
+	withdrawn  bool   // a cancel or hold was answered while it was live
 	counted    string // the budget that it spent
 	starts     int
 	resources  entropy.Resources
@@ -52,6 +55,7 @@ type Worker struct {
 	Fold        *entropy.Worker // the journal's events, replayed by the real Apply
 
 	version uint64
+	granted bool // it has had a grant
 }
 
 // Job returns the model of a job, and adds an empty one if the ID is new.

@@ -24,9 +24,12 @@ type completionKey struct {
 func (k *Checker) Started(r *Run, slots int) {
 	id := r.Assignment.AssignmentID
 	m := k.Assignment(r.Assignment.JobID, id)
-	if m == nil || !m.Lead().Acked {
+	if m == nil || !m.Lead().Acked && !m.Granted {
 		k.fail(startAfterDurable, "%s starts %s before its ACK is durable", r.Worker, id)
 		return
+	}
+	if m.Granted {
+		k.grantStarts(r, m)
 	}
 	if m.Ended {
 		k.fail(lateMember, "%s starts %s, whose end is on record", r.Worker, id)
@@ -41,11 +44,13 @@ func (k *Checker) Started(r *Run, slots int) {
 			taken++
 		}
 	}
-	if taken >= slots {
-		k.fail(capacity, "%s starts %s with all its %d slots taken", r.Worker, id, slots)
-	}
 	k.alone(r)
 	k.runs = append(k.runs, r)
+	if w := k.Worker(m.Worker); w.granted {
+		k.runsFit(w.Fold)
+	} else if taken >= slots {
+		k.fail(capacity, "%s starts %s with all its %d slots taken", r.Worker, id, slots)
+	}
 }
 
 // Vacated notes that a worker names an assignment as ended in an ACK. Its lease then takes no room.

@@ -60,6 +60,17 @@ const (
 	RefusedAhead = "job that was claimed ahead was not the one to start"
 )
 
+// The hard states of histories in which workers take grants.
+const (
+	Granted           = "job granted"
+	GrantReturned     = "grant returned"
+	GrantsRecalled    = "grants recalled"
+	GrantWithdrawn    = "granted job canceled or held"
+	GrantLost         = "grant lost"
+	StartedGrantLost  = "grant lost after its start"
+	LostGrantReturned = "grant returned after its loss"
+)
+
 // Counts is how often each state was reached.
 type Counts[S ~string] map[S]int
 

@@ -41,6 +41,11 @@ func (s *story) tell(e *entropy.Event) error {
 		}
 		s.attempt = a.Attempt
 		s.assigned = append(s.assigned, a.AssignmentID)
+	case entropy.JobReleased, entropy.JobRefunded:
+		if a.Cause == entropy.CauseReturned { // a grant that never started is no attempt, and cannot win
+			s.attempt--
+			s.assigned = slices.DeleteFunc(s.assigned, func(id entropy.AssignmentID) bool { return id == a.AssignmentID })
+		}
 	case entropy.JobLost:
 		s.lost = append(s.lost, s.current(a.AssignmentID))
 	case entropy.JobSucceeded:
@@ -80,5 +85,5 @@ func (s *story) lostTo(id entropy.AssignmentID) bool { return slices.Contains(s.
 
 // again reports whether the job was assigned again after a loss.
 func (s *story) again() bool {
-	return len(s.lost) > 0 && s.assigned[len(s.assigned)-1] != s.lost[len(s.lost)-1]
+	return len(s.lost) > 0 && s.current("") != s.lost[len(s.lost)-1]
 }

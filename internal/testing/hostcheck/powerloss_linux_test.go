@@ -118,7 +118,7 @@ func unflushedDataLost(t *testing.T) {
 	p := wiredPairLab(t, true, "")
 	p.addDisks()
 	p.form()
-	finish := p.load([]stormPiece{stormWork[0], stormWork[4], stormWork[5], stormWork[9]})
+	finish := p.load([]stormPiece{stormWork[0], stormWork[4], stormWork[5], stormWork[9], shortJobs})
 	poll := time.NewTicker(200 * time.Microsecond)
 	defer poll.Stop()
 	for round, changes := range []int{1, 0, 2, 3, 4, 5, 0, 1, 2, 3, 4, 5}[:testenv.Count(3, 12)] {

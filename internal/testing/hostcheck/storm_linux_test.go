@@ -36,6 +36,15 @@ var stormWork = []stormPiece{
 	{`entropy submit --id ID --hold -- true && entropy cancel ID`, `entropy job ID | grep canceled`},
 	{`echo '{"id":"ID","ts":"2026-01-31T16:42:00Z","event_type":"paid","entity_id":"order:ID"}' | entropy import -`,
 		`test $(entropy ledger events --entity order:ID -o jsonl | wc -l) = 1`},
+	shortJobs,
+}
+
+// shortJobs is an array that is long enough to be granted. Each member runs, never twice under one
+// attempt number, and has its whole output.
+var shortJobs = stormPiece{
+	`entropy submit --id ID --array 10-39 --max-losses 100 -- sh -c 'echo {} $ENTROPY_ATTEMPT >>$0; echo out-{}-end' $PWD/ID.runs`,
+	`entropy wait ID && ! sort ID.runs | uniq -d | grep . && test "$(cut -c1-2 ID.runs | sort -u)" = "$(seq 10 39)" &&
+		test "$(entropy logs ID | grep -o 'out-.*' | sort)" = "$(seq -f out-%g-end 10 39)"`,
 }
 
 // storm runs mixed work under random faults, and judges it from outside: all that was
@@ -83,7 +92,8 @@ func (p *pairLab) load(pieces []stormPiece) (finish func()) {
 				t.Errorf("%s: %v\n%s", check, err, out)
 			}
 		}
-		t.Logf("%d pieces of work checked", len(checks))
+		grants := p.until(`entropy events --type job.assigned --limit 1000 -o jsonl | grep '"grant"' | wc -l`)
+		t.Logf("%d pieces of work checked, with at least %s grants", len(checks), strings.TrimSpace(grants))
 	}
 }
 

@@ -1,0 +1,88 @@
+package invariant
+
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
+)
+
+// granted checks that a job may start without an ACK.
+func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
+	k.conf.Reached(tally.Granted)
+	j.Live.Granted, k.Worker(a.WorkerID).granted = true, true
+	s := &j.Spec
+	if a.Attempt > 1 || s.Retry.NoRetry || s.Retry.MaxLosses == 1 || s.ConcurrencyKey != "" || s.NotAfter != nil || s.Nodes != nil ||
+		s.Disconnect.Worker == entropy.DisconnectStop || s.Disconnect.LateResult == entropy.LateDiscard || len(a.GPUs) > 0 || j.InTree() {
+		k.fail(startAfterDurable, "%s must wait for its ACK, and is granted as %s", j.ID, a.AssignmentID)
+	}
+}
+
+// returned follows the return of a grant, which then is no attempt.
+func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
+	m := j.assignment(d.Attrs.AssignmentID)
+	if m == nil || !m.Granted || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
+		k.fail(startAfterDurable, "%s: %s counts as returned, and has started or is not its newest grant", j.ID, d.Attrs.AssignmentID)
+		return
+	}
+	if k.conf.Reached(tally.GrantReturned); d.Type == entropy.JobRefunded {
+		k.conf.Reached(tally.LostGrantReturned)
+	}
+	j.returns++
+	j.lastAcked = nil
+}
+
+// lostGrant follows the loss of a grant whose start was not reported. Its late result counts.
+func (k *Checker) lostGrant(j *Job, a *entropy.JobAttrs) {
+	if k.conf.Reached(tally.GrantLost); j.Live.starts > 0 {
+		k.conf.Reached(tally.StartedGrantLost)
+	}
+	if a.Counted != "" {
+		k.fail(budgets, "%s: the loss of the grant %s spends the budget of its %s", j.ID, a.AssignmentID, a.Counted)
+	}
+	j.lastAcked, j.Live = j.Live, nil
+}
+
+// Withdrawn notes that a cancel or hold of a job was answered. Its grant must not start afterward.
+func (k *Checker) Withdrawn(j *Job) {
+	if j.Live != nil {
+		j.Live.withdrawn = true
+	}
+}
+
+// grantStarts checks the start of a grant on its worker.
+func (k *Checker) grantStarts(r *Run, m *Assignment) {
+	switch j := k.Job(r.Assignment.JobID); {
+	case m.withdrawn:
+		k.fail(heldStays, "%s starts %s after its cancel or hold was answered", r.Worker, j.ID)
+	case j.Live != m:
+		k.fail(leaseExclusivity, "%s starts the grant %s of %s after its lease", r.Worker, m.ID, j.ID)
+	case r.Assignment.Attempt != 1:
+		k.fail(leaseExclusivity, "%s starts the grant of %s as attempt %d", r.Worker, j.ID, r.Assignment.Attempt)
+	}
+}
+
+// Planned returns the runs that are not over, except those whose lease has ended at some time.
+// The planner may have given away the room of those.
+func (k *Checker) Planned() (runs []*Run) {
+	for _, r := range k.runs {
+		if m := k.Job(r.Assignment.JobID).Live; !r.Over() && m != nil && m.ID == r.Assignment.AssignmentID && !m.reattached {
+			runs = append(runs, r)
+		}
+	}
+	return runs
+}
+
+// runsFit checks the slots and resources of a worker with grants, whose leases may exceed them.
+func (k *Checker) runsFit(w *entropy.Worker) {
+	slots, used := 0, entropy.Resources{}
+	for _, r := range k.Planned() {
+		if r.Worker == w.ID {
+			slots++
+			for name, n := range r.Assignment.Resources {
+				used[name] += n
+			}
+		}
+	}
+	if slots > w.Slots || !w.Resources.Fits(used) {
+		k.fail(capacity, "%s has %d slots and %s, and runs %d jobs with %s", w.ID, w.Slots, w.Resources, slots, used)
+	}
+}
