@@ -109,7 +109,9 @@ const goneTimeout = 10 * time.Second
 // first, so that none lives to record the death of its child. Those seen just
 // before need not be looked for, which takes time.
 func (l *lab) kill(seen []harness.Process, machines ...*machine) error {
+	killed := map[int]bool{} // a process that is exiting no longer shows whose it is
 	for _, p := range seen {
+		killed[p.PID] = true
 		syscall.Kill(p.PID, syscall.SIGKILL)
 	}
 	for deadline := time.Now().Add(goneTimeout); ; {
@@ -121,6 +123,11 @@ func (l *lab) kill(seen []harness.Process, machines ...*machine) error {
 		for _, m := range machines {
 			for _, p := range below(all, m.dir) {
 				syscall.Kill(p.PID, syscall.SIGKILL)
+				killed[p.PID] = true
+			}
+		}
+		for _, p := range all {
+			if killed[p.PID] {
 				left++
 			}
 		}
