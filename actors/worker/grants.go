@@ -59,7 +59,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 			items[ex] = make([]grantqueue.Item[supervisor.StartItem], 0, len(as)-i)
 		}
 		s.n.slots.openGrant(a, ex, startBy)
-		items[ex] = append(items[ex], grantqueue.Item[supervisor.StartItem]{ID: a.AssignmentID, StartBy: startBy,
+		items[ex] = append(items[ex], grantqueue.Item[supervisor.StartItem]{ID: a.AssignmentID, JobID: a.JobID, StartBy: startBy,
 			Grant: entropy.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
 	}
 	for ex, items := range items {

@@ -216,7 +216,7 @@ func TestGrantsOfAKilledAgent(t *testing.T) {
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
 
-	g.incarnation, g.grants = 1, g.grants[:1]
+	g.incarnation = 1
 	startNode(t, g.config())
 	g.await(t, "a heartbeat with the running job", func() bool { return len(g.lastHeld) == 1 })
 	g.openGate(t)

@@ -181,6 +181,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		if n.exec, err = openRemote(ctx, n.conf, n.guards.Jobs, n.accounts); err != nil {
 			return err
 		}
+		n.slots.followGrants(n.exec.left)
 	}
 	n.openPace()
 	n.firstRuntime(ctx)

@@ -50,7 +50,8 @@ type remote struct {
 	root     *workspace.Root // of the supervisor's workspaces, for inputs and logs
 	jobs     string          // where they are; "" in the worker's directory
 	accounts *accounts
-	fresh    bool // no supervisor was running when the agent started
+	fresh    bool              // no supervisor was running when the agent started
+	left     grantqueue.Report // the grants that an earlier agent left waiting
 
 	images atomic.Pointer[container.Runtime] // what runs images; nil while nothing does
 
@@ -73,6 +74,9 @@ func openRemote(ctx context.Context, conf Config, jobs string, by *accounts) (*r
 		return r, err
 	}
 	r.fresh = c.Hello().PID == r.spawned
+	if r.left, err = r.updateGrants(ctx, grantOrder{Recall: true}); err != nil {
+		return r, err
+	}
 	if h := c.Hello(); h.PID != r.spawned && h.Running == 0 {
 		conf.Logger.Info("replacing the idle supervisor of an earlier agent", slog.String("release", h.Version))
 		if err := c.Shutdown(ctx); err != nil {

@@ -68,24 +68,30 @@ func (s *slots) openGrants() int {
 	return len(s.grants.open)
 }
 
-// followGrants notes an executor's report. It ignores grants that are not open.
+// followGrants notes an executor's report.
 func (s *slots) followGrants(r grantqueue.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := &s.grants
 	for id, began := range r.Started {
-		if h := g.open[id]; h != nil {
-			s.held[id], h.terms.Began = h, began
-			g.reportStart(id, boottime.Now()-began)
-		}
+		s.grantRuns(id, began)
 	}
-	for _, id := range r.Returned {
-		if h := g.open[id]; h != nil {
-			delete(g.open, id)
-			g.returned[id] = entropy.Refusal{JobID: h.job, AssignmentID: id, Transient: true}
-			retry.Wake(g.due)
-		}
+	for _, x := range r.Returned {
+		s.grants.giveBack(x.JobID, x.AssignmentID)
 	}
+}
+
+// grantRuns gives a slot to a grant that is still open. The caller holds mu.
+func (s *slots) grantRuns(id entropy.AssignmentID, began time.Duration) {
+	if h := s.grants.open[id]; h != nil {
+		s.held[id], h.terms.Began = h, began
+		s.grants.reportStart(id, boottime.Now()-began)
+	}
+}
+
+func (g *grants) giveBack(job entropy.JobID, id entropy.AssignmentID) {
+	delete(g.open, id)
+	g.returned[id] = entropy.Refusal{JobID: job, AssignmentID: id, Transient: true}
+	retry.Wake(g.due)
 }
 
 func (g *grants) reportStart(id entropy.AssignmentID, ran time.Duration) {
@@ -110,22 +116,18 @@ func (s *slots) endGrants(exits []spool.Exit) {
 // reconcileGrants settles the grants that an executor never reported on, as after the death of a
 // supervisor. Held is what it had after a time on the boot clock.
 func (s *slots) reconcileGrants(ex executor, held []entropy.Held, at time.Duration) {
-	overdue := map[entropy.AssignmentID]bool{}
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for id, h := range s.grants.open {
-		if h.ex == ex && h.startBy < at {
-			overdue[id] = true
+		if h.ex != ex || h.startBy >= at {
+			continue
+		}
+		if i := slices.IndexFunc(held, func(x entropy.Held) bool { return x.AssignmentID == id }); i < 0 {
+			s.grants.giveBack(h.job, id)
+		} else if !held[i].Spooled {
+			s.grantRuns(id, at)
 		}
 	}
-	s.mu.Unlock()
-	started := map[entropy.AssignmentID]time.Duration{}
-	for _, h := range held {
-		if overdue[h.AssignmentID] && !h.Spooled {
-			started[h.AssignmentID] = at
-		}
-		delete(overdue, h.AssignmentID)
-	}
-	s.followGrants(grantqueue.Report{Started: started, Returned: slices.Collect(maps.Keys(overdue))})
 }
 
 func (s *slots) takeStarts() (started []entropy.Held) {
@@ -139,8 +141,7 @@ func (s *slots) takeStarts() (started []entropy.Held) {
 func (s *slots) decline(a *entropy.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.grants.returned[a.AssignmentID] = entropy.Refusal{JobID: a.JobID, AssignmentID: a.AssignmentID, Transient: true}
-	retry.Wake(s.grants.due)
+	s.grants.giveBack(a.JobID, a.AssignmentID)
 }
 
 // returns lists the grants that are still to be returned.

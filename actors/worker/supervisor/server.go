@@ -110,8 +110,8 @@ func (s *server) talk(conn net.Conn) {
 		cancel()
 		conn.Close()
 		calls.Wait()
-		if granted { // nobody could recall them or report their results
-			s.engine.grants.Update(grantqueue.Order[StartItem]{Recall: true})
+		if granted { // nobody could recall them now; the next agent returns them
+			s.engine.grants.Recall()
 		}
 		s.mu.Lock()
 		delete(s.conns, conn)

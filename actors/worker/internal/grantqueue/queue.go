@@ -36,6 +36,7 @@ type Item[T any] struct {
 	Grant   entropy.Grant        `json:"grant"`
 	StartBy time.Duration        `json:"start_by"` // on the queue's clock
 	Job     T                    `json:"job"`
+	JobID   entropy.JobID        `json:"job_id"`
 }
 
 // Order adds the grants of one claim to a queue, or recalls all that wait. The zero value does neither.
@@ -47,7 +48,7 @@ type Order[T any] struct {
 // Report says what has become of grants since the last report. It omits those that have ended.
 type Report struct {
 	Started  map[entropy.AssignmentID]time.Duration `json:"started,omitempty"` // when, on the queue's clock
-	Returned []entropy.AssignmentID                 `json:"returned,omitempty"`
+	Returned []entropy.Refusal                      `json:"returned,omitempty"`
 }
 
 // Queue holds the grants of one executor. It is safe for concurrent use.
@@ -58,7 +59,7 @@ type Queue[T any] struct {
 	mu       sync.Mutex
 	pools    map[uint32]*pool[T]
 	running  map[entropy.AssignmentID]run[T]
-	returned []entropy.AssignmentID
+	returned []entropy.Refusal
 	waiting  int // in all pools
 
 	urgent   bool          // a job has ended that the control plane shows as running
@@ -158,7 +159,7 @@ func (q *Queue[T]) fill(p *pool[T], now time.Duration) {
 
 func (q *Queue[T]) giveBack(p *pool[T]) {
 	for i := range p.waiting {
-		q.returned = append(q.returned, p.waiting[i].ID)
+		q.returned = append(q.returned, entropy.Refusal{JobID: p.waiting[i].JobID, AssignmentID: p.waiting[i].ID, Transient: true})
 	}
 	q.waiting -= len(p.waiting)
 	p.waiting = nil
@@ -188,6 +189,15 @@ func (q *Queue[T]) Done(exits ...spool.Exit) {
 		q.fill(p, now)
 	}
 	q.checkGather()
+}
+
+// Recall returns all waiting grants with the next report.
+func (q *Queue[T]) Recall() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range q.pools {
+		q.giveBack(p)
+	}
 }
 
 // Sync returns once the starts that are under way are in the spool.

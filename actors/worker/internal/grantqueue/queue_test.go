@@ -35,14 +35,14 @@ func newLab() *lab {
 func (l *lab) grant(jobs string, g entropy.Grant) {
 	var o Order[string]
 	for _, j := range jobs {
-		o.Items = append(o.Items, Item[string]{entropy.AssignmentID(j), g, 4 * time.Second, string(j)})
+		o.Items = append(o.Items, Item[string]{entropy.AssignmentID(j), g, 4 * time.Second, string(j), "job"})
 	}
 	l.update(o)
 }
 
 func (l *lab) update(o Order[string]) {
-	for _, id := range l.Update(o).Returned {
-		l.returned += string(id)
+	for _, r := range l.Update(o).Returned {
+		l.returned += string(r.AssignmentID)
 	}
 }
 
