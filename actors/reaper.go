@@ -85,7 +85,7 @@ func (r *reaper) wakeSleepers() any {
 func (s *System) wakeParent(j *entropy.Job) error {
 	ctx, stop := context.WithTimeout(context.Background(), decideWithin)
 	defer stop()
-	seq, err := s.ends.Waking(ctx, j)
+	seq, err := s.ends.Waking(ctx, j, *j.Actor.WakeAfter)
 	if seq != 0 {
 		_, err = s.jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.Wake{ChildEnded: seq}})
 	}

@@ -219,3 +219,27 @@ func TestConnect(t *testing.T) {
 		t.Errorf("%v, %v", c, err)
 	}
 }
+
+// Each item of a batch has its own child, and a second attempt gets them in the same order.
+func TestBatchOfAnActor(t *testing.T) {
+	square, sum := job.Define[int, int]("square"), job.Define[int, int]("sum", job.Actor())
+	for name, keys := range map[string]job.Option{"one key": job.Once("k"), "four keys": job.Keys("a", "b", "c", "d")} {
+		var runs atomic.Int32
+		var orders [2][]int
+		lab := entropytest.Serve(t, square.Handle(func(_ context.Context, n int) (int, error) { runs.Add(1); return n * n, nil }),
+			sum.Handle(func(ctx context.Context, _ int) (total int, _ error) {
+				r := job.Current(ctx)
+				calls, err := square.StartAll(ctx, r.Lab(), []int{2, 3, 4, 5}, keys)
+				for done := range job.Each(ctx, r.Lab(), calls) {
+					total, orders[r.Attempt%2] = total+done.Out, append(orders[r.Attempt%2], done.Index)
+				}
+				if r.Attempt == 1 {
+					err = job.Snooze(0)
+				}
+				return total, err
+			}))
+		if got, err := sum.Run(t.Context(), lab, 0); got != 54 || err != nil || runs.Load() != 4 || !slices.Equal(orders[0], orders[1]) {
+			t.Errorf("%s: %d, %v from %d runs in the orders %v", name, got, err, runs.Load(), orders)
+		}
+	}
+}

@@ -57,7 +57,7 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 	}})
 }
 
-// informSave completes a save with what the indexes know.
+// informSave completes a save with what the indexes know. It comes with Spare set if children's ends are unread.
 func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
 	box := a.job.Mail()
 	m.Through = max(cmp.Or(m.Through, a.job.ActorRecord().Through), box.Done)
@@ -69,7 +69,7 @@ func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
 		m.Done.Through--
 	}
 	m.Done = a.informDone(m.Done)
-	caughtUp := m.WakeAfter != nil && m.Through == box.Last // nothing is left to replay
+	caughtUp := m.WakeAfter != nil && m.Through == box.Last && !m.Spare // nothing is left to replay
 	m.Spare = a.claims.Spare(m.AssignmentID) && !caughtUp
 	return m
 }

@@ -27,7 +27,7 @@ var benches = []struct {
 }{
 	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency},
 	{"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
-	{"mail", mail}, {"pool", pool},
+	{"mail", mail}, {"actors", sleepers}, {"pool", pool},
 }
 
 // replaced names the rows of make bench-peers that took the place of a part. Such a part runs
@@ -70,7 +70,8 @@ func main() {
 
 func run(ctx context.Context) error {
 	var b bench
-	only := flag.String("only", "", "run these, comma separated: inprocess, latency, idle, queued, array, import, actions, mail, pool; deprecated: http, exec")
+	only := flag.String("only", "",
+		"run these, comma separated: inprocess, latency, idle, queued, array, import, actions, mail, actors, pool; deprecated: http, exec")
 	flag.StringVar(&b.python, "python", "python3", "the Python of the pool benchmark; Dask is measured if it has the package distributed")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
@@ -152,7 +153,7 @@ func workerMain(dir, server, slots string) int {
 	defer stop()
 	var n int
 	fmt.Sscan(slots, &n)
-	all, _ := fabric.Handlers(echo.Handle(handleEcho)) // it fails only for two of one name
+	all, _ := fabric.Handlers(echo.Handle(handleEcho), sleeper.Handle(handleSleeper), parent.Handle(handleParent)) // it fails only for two of one name
 	maps.Copy(all, handlers)
 	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Server: server,
 		TokenFile: filepath.Join(dir, fabric.WorkerTokenFile), Name: "bench", Slots: n, Handlers: all})

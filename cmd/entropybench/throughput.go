@@ -108,9 +108,8 @@ func withProcesses(ctx context.Context, dir string, slots int, f func(*entropy.C
 
 // withWorker starts a worker of a control plane as a process and stops it.
 func withWorker(ctx context.Context, dir, url string, slots int, f func(*entropy.Client) error) error {
-	w := exec.CommandContext(ctx, os.Args[0], "worker", dir, url, fmt.Sprint(slots))
-	w.Stderr = os.Stderr
-	if err := w.Start(); err != nil {
+	w, err := startWorker(ctx, dir, url, slots)
+	if err != nil {
 		return err
 	}
 	defer stop(w)
@@ -119,6 +118,12 @@ func withWorker(ctx context.Context, dir, url string, slots int, f func(*entropy
 		return err
 	}
 	return f(c)
+}
+
+func startWorker(ctx context.Context, dir, url string, slots int) (*exec.Cmd, error) {
+	w := exec.CommandContext(ctx, os.Args[0], "worker", dir, url, fmt.Sprint(slots))
+	w.Stderr = os.Stderr
+	return w, w.Start()
 }
 
 func startControl(ctx context.Context, dir string) (*exec.Cmd, string, error) {

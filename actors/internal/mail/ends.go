@@ -139,9 +139,9 @@ func (x *EndIndex) after(ctx context.Context, actor *entropy.Job, seq uint64) (e
 	return ends, err
 }
 
-// Waking returns the position of a child's end that ends an actor's sleep, or 0.
-func (x *EndIndex) Waking(ctx context.Context, sleeper *entropy.Job) (uint64, error) {
-	ends, err := x.after(ctx, sleeper, *sleeper.Actor.WakeAfter)
+// Waking returns the position of the newest child's end that follows a position, or 0.
+func (x *EndIndex) Waking(ctx context.Context, sleeper *entropy.Job, seq uint64) (uint64, error) {
+	ends, err := x.after(ctx, sleeper, seq)
 	for _, e := range slices.Backward(ends) {
 		if e.child {
 			return e.seq, nil

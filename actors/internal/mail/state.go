@@ -43,7 +43,7 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 		save.Ends = *state.Ends
 	}
 	if err == nil && state.Sleep {
-		save.WakeAfter, err = s.wakeAfter(ctx, id, state.Ends)
+		err = s.planSleep(ctx, id, &save, state.Ends != nil)
 	}
 	if err != nil {
 		return err
@@ -57,20 +57,25 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 	return err
 }
 
-// wakeAfter returns the position after which a child's end is news to an actor. One that does not
+// planSleep sets the position after which a child's end is news to an actor. One that does not
 // receive ends may have looked at its children at any time since its attempt started.
-func (s *Service) wakeAfter(ctx context.Context, id entropy.JobID, received *uint64) (*uint64, error) {
+func (s *Service) planSleep(ctx context.Context, id entropy.JobID, save *entropy.SaveState, receivesEnds bool) error {
 	j, err := s.actor(ctx, id)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	a := j.ActorRecord()
-	if received != nil {
-		return new(max(*received, a.Ends)), nil
+	after := max(save.Ends, a.Ends)
+	if !receivesEnds && a.Began > 0 {
+		start, err := s.cfg.Events(ctx, id, a.Began, a.Began)
+		if err != nil {
+			return err
+		}
+		for i := range start {
+			after = start[i].Seq
+		}
 	}
-	start, err := s.cfg.Events(ctx, id, a.Began, a.Began)
-	if len(start) == 0 {
-		return new(uint64), err
-	}
-	return new(start[0].Seq), nil
+	unread, err := s.cfg.Ends.Waking(ctx, j, after)
+	save.WakeAfter, save.Spare = &after, unread > 0
+	return err
 }

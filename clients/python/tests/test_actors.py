@@ -210,6 +210,22 @@ for message in me.receive(after=seen):
         self.assertEqual([job.send(1), job.send(20, key="k"), job.send(20, key="k")], [1, 2, 2])
         self.assertEqual(job.ask(300, PATIENCE), [2, 321])
 
+    def test_a_cache_does_not_double_a_pool(self):
+        job = start("""
+import math, sys
+me = entropy_fabric.current()
+os.makedirs("src/__pycache__")
+open("src/a.py", "w").close()
+for i in range(300 * (me.attempt - 1)):
+    open(f"src/__pycache__/{i}.pyc", "w").close()
+with me.client.pool(python=sys.executable, inputs=["src"], run_timeout=3600 * me.attempt) as pool:
+    jobs = [pool.submit(math.sqrt, n).job for n in range(4)]
+    print([job.id for job in entropy_fabric.as_completed(jobs[::(-1) ** me.attempt])])
+sys.exit(me.attempt == 1)
+""", actor=True)
+        self.assertEqual(job.result(PATIENCE), job.logs(attempt=1))
+        self.assertEqual(len(list(client.jobs(parent=job.id))), 4)
+
     def test_signal(self):
         job = start("signal.signal(signal.SIGUSR1, lambda *_: os._exit(0)); print('ready', flush=True)\nwhile True: signal.pause()")
         self.assertEqual(next(iter(job.logs(follow=True))), "ready\n")

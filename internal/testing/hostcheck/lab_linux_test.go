@@ -19,6 +19,9 @@ func TestMain(m *testing.M) {
 	if urls := os.Getenv(envExecutor); urls != "" {
 		runExecutor(urls)
 	}
+	if role := os.Getenv(envActors); role != "" {
+		runActors(role)
+	}
 	leftovers.Main()
 	err := os.Setenv("TMPDIR", "/tmp")
 	dir, gerr := leftovers.Guard("hosts")

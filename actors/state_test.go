@@ -1,0 +1,109 @@
+package actors_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// ask submits the same work as the nth request of an attempt, as a client names it. The deploy changes only options.
+func (l *lab) ask(h entropy.Held, deploy, n int) entropy.SubmitResult {
+	l.t.Helper()
+	spec := entropy.JobSpec{Command: []string{"true"}, RunTimeout: entropy.Duration(deploy) * entropy.Duration(time.Hour)}
+	r, err := l.sys.Submit(tokenOf(h), []entropy.Submission{{IdempotencyKey: fmt.Sprintf("child-%024x/%d", deploy&0xff, n), Spec: spec, Hold: true}})
+	l.wantCode(err, "")
+	return r[0]
+}
+
+func (l *lab) saveState(h entropy.Held, through uint64, sleep bool) error {
+	return l.sys.SaveState(tokenOf(h), h.JobID, entropy.ActorState{Value: json.RawMessage(`1`), Through: through, Sleep: sleep})
+}
+
+// again fails an attempt, and starts the next.
+func (n *node) again(h entropy.Held) entropy.Held {
+	n.complete(h, entropy.OutcomeFailed)
+	n.live(5 * time.Second)
+	return n.run()
+}
+
+func (n *node) sleep(h entropy.Held) {
+	n.l.wantCode(n.l.saveState(h, 0, true), "")
+	_, err := n.l.sys.Complete(n.ctx, entropy.CompleteRequest{Incarnation: n.incarnation, Items: []entropy.Completion{{
+		JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: entropy.OutcomeFailed, Snooze: true}}})
+	n.l.wantCode(err, "")
+	n.held = nil
+}
+
+func TestChildrenAreClaimedInOrder(t *testing.T) {
+	inLab(t, func(l *lab) {
+		w := l.actorWorker(1)
+		id := l.submit(entropy.JobSpec{Actor: true})
+		first := w.run()
+		l.wantCode(l.ask(first, -1, 1).Err(), entropy.CodeInvalid) // a refused child takes no place
+		a, b := l.ask(first, 1, 1).ID, l.ask(first, 1, 2).ID
+
+		second := w.again(first)
+		l.wantCode(l.saveState(first, 0, false), entropy.CodeSuperseded)
+		got := []entropy.JobID{l.ask(second, 2, 1).ID}
+		l.crash()
+		got = append(got, l.ask(second, 2, 1).ID) // the answer was lost
+		l.wantCode(l.saveState(second, 0, false), "")
+		if n := l.job(id).Actor.Unclaimed; n != 1 {
+			t.Errorf("%d children are unclaimed, want 1", n)
+		}
+		l.crash()
+		w.beat()
+
+		third := w.again(second)
+		if got = append(got, l.ask(third, 1, 1).ID); !slices.Equal(got, []entropy.JobID{a, a, b}) || !l.ask(third, 1, 2).Created {
+			t.Errorf("got %v, want %s twice, %s, and then a new child", got, a, b)
+		}
+	})
+}
+
+func TestChildsEndWakesAfterARestart(t *testing.T) {
+	inLab(t, func(l *lab) {
+		w := l.actorWorker(1)
+		id := l.submit(entropy.JobSpec{Actor: true})
+		h := w.run()
+		child := l.ask(h, 1, 1).ID
+		w.sleep(h)
+		l.journal.set(func(c entropy.Change) error {
+			if c.Entity == "job:"+string(id) {
+				return entropy.Errorf(entropy.CodeDiskFull, "full")
+			}
+			return nil
+		})
+		l.cancel(child)
+		l.want(id, entropy.Scheduled)
+		l.crash()
+		l.want(id, entropy.Pending)
+		w.beat()
+		w.sleep(w.run())
+		l.want(id, entropy.Scheduled)
+	})
+}
+
+func TestTimerOutlastsARestart(t *testing.T) {
+	inLab(t, func(l *lab) {
+		w := l.actorWorker(1)
+		id := l.submit(entropy.JobSpec{Actor: true})
+		w.sleep(w.run())
+		_, err := l.sys.Send(context.Background(), id, entropy.Outgoing{Body: json.RawMessage(`1`), Delay: entropy.Duration(time.Minute)})
+		l.wantCode(err, "")
+		l.crash()
+		w.live(50 * time.Second)
+		l.want(id, entropy.Scheduled)
+		w.live(20 * time.Second)
+		for range 3 { // it never receives the message, and is slowed down
+			l.want(id, entropy.Pending)
+			w.sleep(w.run())
+		}
+		l.want(id, entropy.Retrying)
+	})
+}

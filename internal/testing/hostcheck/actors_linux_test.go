@@ -1,0 +1,216 @@
+package hostcheck
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/job"
+)
+
+// envActors makes the test binary the judge of the actors, or their worker. Then it is the run
+// timeout that this deploy gives to children.
+const envActors = "HOSTCHECK_ACTORS"
+
+// Random trees of actors talk, save and sleep through failed attempts, killed workers, deploys and
+// failovers. Each ends in the state that its recorded history gives, with exactly those children.
+func TestActorsKeepTheirHistory(t *testing.T) {
+	testenv.Root(t, "create network namespaces")
+	t.Parallel()
+	t.Logf("seed %d", *stormSeed)
+	p := newPairLab(t, true, "")
+	p.Install("hostcheck", os.Args[0])
+	p.until(`entropy submit --id root --actor --handler node --max-attempts 1000 --max-losses 1000 --payload '{"Sum":%d,"Depth":3,"Open":1}'`, uint32(*stormSeed))
+	for round := range testenv.Count(6, 60) {
+		p.commands["work"] = fmt.Sprintf("env %s=%dh hostcheck", envActors, round+1)
+		if round > 0 {
+			p.kill("work")
+		}
+		p.up("work")
+		p.until(`entropy send --ask --idempotency-key poke%d root '"poke"'`, round)
+		if round%6 == 2 {
+			primary, _ := p.killPrimary()
+			p.note(fmt.Sprint("failover", round))
+			p.up(primary)
+		} else if round%6 == 4 {
+			p.kill("a", "b")
+			p.up("a", "b")
+		}
+	}
+	p.until(`entropy send --idempotency-key stop root '"stop"'; entropy wait root; entropy job root | grep -E '^State +(succeeded|failed)'`)
+	out := p.until("%s=judge hostcheck", envActors)
+	if t.Log(out); strings.Contains(out, "WRONG") {
+		t.Fail()
+	}
+}
+
+// node is the input, the state and the result of an actor.
+type node struct {
+	Sum                      uint32 // of its history, in order
+	Depth, Open, Left, Steps int
+}
+
+// effects are what a step does.
+type effects struct {
+	children     []node
+	timer, greet bool
+}
+
+// step is the whole logic of an actor. An item is "start", a message, or the ID of a child that has ended.
+func (n *node) step(item string) (e effects) {
+	n.Sum, n.Steps = crc32.Update(n.Sum, crc32.IEEETable, []byte(item)), n.Steps+1
+	switch item {
+	case "start", "poke":
+		n.Left += 2
+	case "hello":
+	default:
+		n.Open--
+	}
+	if n.Left == 0 {
+		return e
+	}
+	n.Left--
+	for range min(n.Depth, 1+int(n.Sum%2)) { // equal work comes often
+		e.children = append(e.children, node{Sum: n.Sum % 3, Depth: n.Depth - 1})
+	}
+	if e.timer, e.greet = n.Sum&4 != 0, n.Sum&8 != 0; e.timer {
+		n.Open++
+	}
+	n.Open += len(e.children)
+	return e
+}
+
+var nodes = job.Define[node, node]("node", job.Actor(), job.With(func(s *job.Spec) {
+	timeout, _ := time.ParseDuration(os.Getenv(envActors))
+	s.RunTimeout = job.Duration(timeout)
+	s.Retry = job.Retry{MaxAttempts: 1000, MaxLosses: 1000, Backoff: job.Duration(time.Millisecond), BackoffCap: job.Duration(time.Millisecond)}
+}))
+
+// act carries out a step. Then it fails, saves, sleeps or just goes on, differently in each attempt.
+func (n *node) act(ctx context.Context, item string) error {
+	r, e := job.Current(ctx), n.step(item)
+	_, err := nodes.StartAll(ctx, r.Lab(), e.children)
+	if e.timer && err == nil {
+		err = r.Self().Send(ctx, "timer", job.Delay(time.Millisecond))
+	}
+	if e.greet && r.Parent() != nil && err == nil {
+		err = r.Parent().Send(ctx, "hello", job.Key(fmt.Sprint(n.Steps)))
+	}
+	switch luck := rand.New(rand.NewPCG(uint64(n.Sum), uint64(r.Attempt))).IntN(8); {
+	case err != nil || luck == 0:
+		return job.RetryAfter(errors.Join(err, errors.New("crash")), time.Millisecond)
+	case luck == 1:
+		return job.Save(ctx, n)
+	case luck == 2 && n.Open > 0 && item != "start":
+		return job.Sleep(ctx, n)
+	}
+	return nil
+}
+
+func runNode(ctx context.Context, first node) (node, error) {
+	n, err := job.Load[node](ctx)
+	if err == nil && n.Steps == 0 {
+		n = first
+		err = n.act(ctx, "start")
+	}
+	if err != nil || n.Open == 0 {
+		return n, err
+	}
+	for m, err := range job.Receive[string](ctx, job.Ends, job.Idle(0)) {
+		if m.Ended != "" {
+			m.Body = string(m.From.ID())
+		} else if m.Body == "poke" {
+			err = m.Reply(ctx, n.Steps)
+		}
+		if err == nil {
+			err = n.act(ctx, m.Body)
+		}
+		if err != nil || n.Open == 0 {
+			return n, err
+		}
+	}
+	return n, job.Sleep(ctx, n)
+}
+
+func runActors(role string) {
+	ctx := context.Background()
+	if role != "judge" {
+		log.Fatal(fabric.Serve(ctx, fabric.WorkerConfig{Name: "work", DataDir: "work-data", TokenFile: "worker.token", Slots: 4}, nodes.Handle(runNode)))
+	}
+	if err := judgeActors(ctx); err != nil {
+		log.Fatal(err)
+	}
+	os.Exit(0)
+}
+
+// judgeActors runs each actor again, undisturbed, on the order of the journal.
+func judgeActors(ctx context.Context) error {
+	c, err := job.Connect()
+	if err != nil {
+		return err
+	}
+	all, err := pages.Collect(pages.Jobs(ctx, c.Jobs, entropy.JobFilter{}))
+	if err != nil {
+		return err
+	}
+	parents, children := map[entropy.JobID]entropy.JobID{}, map[entropy.JobID][]string{}
+	for _, j := range all {
+		parents[j.ID], children[j.Parent()] = j.Parent(), append(children[j.Parent()], string(j.Spec.Payload))
+	}
+	history, counts, err := recordedOrder(ctx, c, parents)
+	if err != nil {
+		return err
+	}
+	for _, j := range slices.DeleteFunc(all, func(j *entropy.Job) bool { return !j.Spec.Actor }) {
+		var want, got node
+		var started []string
+		err := errors.Join(json.Unmarshal(j.Spec.Payload, &want), json.Unmarshal(j.Result, &got))
+		for _, item := range append([]string{"start"}, history[j.ID]...) {
+			for _, child := range want.step(item).children {
+				b, _ := json.Marshal(child)
+				started = append(started, string(b))
+			}
+		}
+		slices.Sort(started)
+		if slices.Sort(children[j.ID]); err != nil || got != want || !slices.Equal(started, children[j.ID]) || len(j.ActorNotes()) > 0 {
+			log.Printf("WRONG: %s is %s with %+v and the children %s, want %+v and %s; %q", j.ID, j.State, got, children[j.ID], want, started, j.ActorNotes())
+		}
+	}
+	log.Print(counts)
+	return nil
+}
+
+// recordedOrder returns the items of each actor, and how many events there are of each type.
+func recordedOrder(ctx context.Context, c *entropy.Client, parents map[entropy.JobID]entropy.JobID) (map[entropy.JobID][]string, map[string]int, error) {
+	history, counts := map[entropy.JobID][]string{}, map[string]int{}
+	for filter := (entropy.EventFilter{Limit: entropy.MaxBatch}); ; {
+		page, err := c.Events(ctx, filter)
+		if filter.After = page.Next; err != nil || len(page.Events) == 0 {
+			return history, counts, err
+		}
+		for _, raw := range page.Events {
+			id := entropy.JobID(strings.TrimPrefix(raw.EntityID, "job:"))
+			switch counts[raw.Type]++; raw.Type {
+			case entropy.JobSucceeded:
+				history[parents[id]] = append(history[parents[id]], string(id))
+			case entropy.JobMessageReceived:
+				e, _ := entropy.DecodeJobEvent(raw)
+				history[id] = append(history[id], cmp.Or(strings.Trim(string(e.Attrs.Mail.Body), `"`), "timer"))
+			}
+		}
+	}
+}
