@@ -141,14 +141,14 @@ func (a *Actor) Receive(c *es.Context) {
 }
 
 // Idle reports that a job without a lease has nothing to wait for; an ended one
-// need not even linger, nor one behind a backlog.
+// need not even linger, nor one behind a backlog, nor a sleeping one whose mailbox is quickly read again.
 // One whose state is unknown may hold a lease, and stays.
 func (a *Actor) Idle() (idle, now bool) {
 	if a.job == nil {
 		gone := !a.unsure && a.assignment == ""
 		return gone, gone
 	}
-	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal() || a.cfg.Backlog()
+	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal() || a.cfg.Backlog() || a.job.Sleeping() && a.job.Version < mailPiece
 }
 
 // forgetAbsence has a job that was not found read again. It may have been made in a group

@@ -90,10 +90,11 @@ func timeSleepers(ctx context.Context, c *entropy.Client, memory func() int) err
 			status, err = c.Status(ctx)
 		}
 	}
-	if err != nil {
+	busy := memory()
+	if err := errors.Join(err, retry.Sleep(ctx, 30*time.Second)); err != nil {
 		return err
 	}
-	fmt.Printf("%-52s %9d MiB beside %d MiB idle, %d slots\n", "plane and worker with 10000 sleeping actors", memory(), idle,
+	fmt.Printf("%-52s %9d MiB (%d just after their start, %d without them), %d slots\n", "plane and worker, 10000 actors asleep for 30 s", memory(), busy, idle,
 		status.Jobs[entropy.Assigned]+status.Jobs[entropy.Running])
 	return timeEach("message to a sleeping actor until its reply", func() error {
 		calls = calls[1:]

@@ -56,11 +56,22 @@ func wantsRecord(j *entropy.Job, before uint64) bool {
 	return j.Version/recordEvery != before/recordEvery
 }
 
+// bulkyStep reports whether an actor's change has large events. Each of its requests reads the
+// job, and would decode them again until the next record.
+func bulkyStep(before, j *entropy.Job) bool {
+	const manyClaims, manyBytes = 32, 4 << 10
+	if before == nil || j.Actor == nil {
+		return false
+	}
+	was, is := before.ActorRecord(), j.Actor
+	return is.Children-is.Unclaimed > was.Children-was.Unclaimed+manyClaims || j.Mail().Stored > before.Mail().Stored+manyBytes
+}
+
 // newJobRow makes the row of a job after a change. Before is the job before it,
 // nil if that is not known. Without shared, the row has the full spec.
 func newJobRow(j, before *entropy.Job, expected uint64, shared *sharedSpec) (*jobRow, error) {
 	row := &jobRow{id: string(j.ID), version: j.Version, state: string(j.State), schedulingColumns: turningOf(j)}
-	if wantsRecord(j, expected) {
+	if wantsRecord(j, expected) || bulkyStep(before, j) {
 		record, err := j.EncodeRecord()
 		if err != nil {
 			return nil, err
