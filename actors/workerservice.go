@@ -166,7 +166,7 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 			return nil, err
 		}
 	}
-	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
+	results, err := s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		h := r.Items[i]
 		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w, Ran: h.Ran.D()}
 		if h.Place != nil {
@@ -174,6 +174,12 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 		}
 		return h.JobID, h.AssignmentID, ack
 	})
+	for i, x := range results {
+		if entropy.ErrorCode(x.Err()) == entropy.CodeConflict { // it is held, and need not keep its slot until the ACK timeout
+			s.jobs.Tell(string(r.Items[i].JobID), &job.Command{Cmd: entropy.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: entropy.CauseReturned}})
+		}
+	}
+	return results, err
 }
 
 // Refuse implements entropy.WorkerService.

@@ -57,7 +57,7 @@ func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Mes
 				continue
 			}
 			if wrong, ok := errors.AsType[*Verdict](err); ok {
-				wrong.Snooze = s.Reply(ctx, r.JobID, m.Number, entropy.MailReply{Reject: fmt.Sprintf("it is not a %T", m.Body)}) == nil
+				wrong.Snooze = s.Reply(ctx, r.JobID, m.Number, entropy.MailReply{Reject: fmt.Sprintf("it does not have the type %T", m.Body)}) == nil
 			}
 			return
 		}

@@ -185,6 +185,9 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 		if w := a.job.Holder(m.AssignmentID); w != "" {
 			m.Silence = fleet.Silence(w, a.cfg.Listening())
 		}
+		if m.Cause == entropy.CauseWorkerLost { // gossip can report it before its heartbeat counts as overdue
+			m.Silence = max(m.Silence, a.cfg.TTL/3)
+		}
 		if a.cfg.Outage != nil && m.Cause != entropy.CauseForgotten {
 			m.Outage = a.cfg.Outage()
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/handler"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // claims asks for work while there are free slots, one claim at a time, until
@@ -144,6 +145,11 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
+		if a.Attempt > 1 && s.n.out.hasSuccess(a.JobID) {
+			own := *a
+			s.work.Go(func() { s.takeAfterResult(own) })
+			continue
+		}
 		if !a.NeedsFetch() {
 			plain = append(plain, *a)
 			continue
@@ -173,6 +179,22 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 		return
 	}
 	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "its slot or GPU is still in use by an attempt that is stopping"), true)})
+}
+
+// takeAfterResult lets the result of an earlier attempt arrive before the ACK, which would supersede it.
+func (s *session) takeAfterResult(a entropy.Assignment) {
+	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
+	defer cancel()
+	for s.n.out.hasSuccess(a.JobID) {
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
+			break
+		}
+	}
+	if a.AckTimeout /= 2; a.NeedsFetch() {
+		s.takeWithInputs(a)
+	} else {
+		s.begin([]entropy.Assignment{a})
+	}
 }
 
 // acceptBudget is how long an assignment may wait here before it is ACKed.

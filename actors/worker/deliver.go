@@ -153,6 +153,18 @@ func (o *outbox) has(id entropy.AssignmentID) bool {
 	return o.tracked[id] != nil
 }
 
+// hasSuccess reports whether a job has succeeded here, and that result is on its way.
+func (o *outbox) hasSuccess(job entropy.JobID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id, r := range o.tracked {
+		if c := &r.exit.Completion; c.JobID == job && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // remove forgets results that were decided or replaced.
 func (o *outbox) remove(rs []*result) {
 	o.mu.Lock()

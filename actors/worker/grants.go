@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -43,6 +44,8 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 	defer s.recalls.mu.Unlock()
 	s.recalls.newest = seq
 	space, room := s.n.hasSpace(), s.n.slots.roomForGrants()
+	fetching, cancel := context.WithTimeout(s.ctx, time.Second) // the inputs are small and cached
+	defer cancel()
 	items := map[executor][]grantqueue.Item[supervisor.StartItem]{}
 	for i := range as {
 		a := &as[i]
@@ -50,7 +53,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 			others = append(others, *a)
 			continue
 		}
-		if seq <= s.recalls.through || s.n.preflight(a, space) != nil {
+		if seq <= s.recalls.through || s.n.preflight(a, space) != nil || a.NeedsFetch() && s.n.equip(fetching, a) != nil {
 			s.n.slots.decline(a)
 			continue
 		}
@@ -139,7 +142,7 @@ func (s *session) sendReturns(ctx context.Context) error {
 			if undecided(r.Error) || entropy.ErrorCode(r.Err()) == entropy.CodeDiskFull {
 				err = r.Error
 			} else {
-				s.n.slots.forgetReturn(r.AssignmentID)
+				s.n.forgetReturned(r.AssignmentID)
 			}
 		}
 		if err != nil {
@@ -147,6 +150,19 @@ func (s *session) sendReturns(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// forgetReturned forgets a grant that the control plane has taken back, and removes its inputs.
+func (n *Node) forgetReturned(id entropy.AssignmentID) {
+	if n.slots.forgetReturn(id); entropy.ValidateID("assignment", string(id)) != nil {
+		return
+	}
+	if n.hands != nil {
+		n.hands.remove([]spool.Decision{{AssignmentID: id}})
+	}
+	if n.exec != nil {
+		n.dropDir(&entropy.Assignment{AssignmentID: id})
+	}
 }
 
 // finishGrants returns the waiting grants of an agent that stops, and lets the results of the

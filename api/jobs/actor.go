@@ -13,6 +13,7 @@ import (
 // ActorRecord is what an actor keeps from one attempt to the next, beside its [Mailbox].
 // A job's copy is replaced, never changed.
 type ActorRecord struct {
+	Stateful bool   `json:"stateful,omitempty"` // it has loaded or saved a state
 	Saved    uint64 `json:"saved,omitempty"`    // version of the event with its saved state; 0: none
 	Checksum uint32 `json:"checksum,omitempty"` // of that state
 	Through  uint64 `json:"through,omitempty"`  // the last message that the state covers
@@ -92,8 +93,7 @@ func (j *Job) Sleeping() bool {
 
 // Received returns the number of the last message that the actor is known to have received.
 func (j *Job) Received() uint64 {
-	a := j.ActorRecord()
-	return max(a.Read, a.Replied, a.Through, j.Mail().Done)
+	return max(j.ActorRecord().Read, j.handled())
 }
 
 // ActorNotes describes the messages and children that an actor has left unhandled.

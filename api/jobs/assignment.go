@@ -151,11 +151,7 @@ type Assignment struct {
 // NeedsFetch reports whether a worker has to get anything from the control plane before it can
 // start the assignment.
 func (a *Assignment) NeedsFetch() bool {
-	return len(a.Checkpoints) > 0 || a.Spec.needsFetch()
-}
-
-func (s *JobSpec) needsFetch() bool {
-	return len(s.Inputs) > 0 || s.NeedsTrees() || len(s.Secrets) > 0 || s.Actor
+	return len(a.Spec.Inputs) > 0 || a.Spec.NeedsTrees() || len(a.Checkpoints) > 0 || len(a.Spec.Secrets) > 0 || a.Spec.Actor
 }
 
 // AckRequest accepts assignments.

@@ -62,6 +62,10 @@ func (j *Job) Explain(now time.Time) Explanation {
 	case Scheduled:
 		j.explainScheduled(add, now)
 	case Assigned:
+		if j.Granted() && (j.CancelRequested || j.Held) {
+			add(HurdleCancel, "", "worker %s was asked to return it, and has not answered; %s", j.Lease.WorkerID, mayHaveStarted)
+			break
+		}
 		if j.Granted() {
 			add(HurdleNotAcked, "", "it was granted to worker %s %s ago, which starts it when a slot is free; %s",
 				j.Lease.WorkerID, plain.Ago(j.Lease.GrantedAt, now), mayHaveStarted)

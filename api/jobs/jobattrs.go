@@ -68,7 +68,7 @@ const (
 	CauseNoAck        Cause = "no_ack"       // not ACKed in time
 	CauseRefused      Cause = "refused"      // the worker would not run it
 	CauseTransient    Cause = "transient"    // the worker could not take it just now
-	CauseReturned     Cause = "returned"     // the worker gave back a grant that it had not started
+	CauseReturned     Cause = "returned"     // a first assignment never started: its grant came back, or the job was held
 	CauseContract     Cause = "contract"     // stopped by its worker before the lease could end
 	CauseOutage       Cause = "outage"       // the control plane or half the fleet was down
 	CauseProgress     Cause = "progress"     // of a refund: the job has saved a new checkpoint

@@ -21,7 +21,8 @@ type ActorAttrs struct {
 	Children  int          `json:"children,omitempty"`
 	Unclaimed int          `json:"unclaimed,omitempty"`
 
-	Unread int `json:"unread,omitempty"` // of the job's end
+	Stateful bool `json:"stateful,omitempty"` // messages_read
+	Unread   int  `json:"unread,omitempty"`   // of the job's end
 }
 
 // ChildClaim ties one request of an attempt to a child or a delayed message.
@@ -73,14 +74,15 @@ func (c SaveState) decide(j *Job, now time.Time) (Decision, error) {
 type ReadMail struct {
 	AssignmentID core.AssignmentID
 	Through      uint64
+	State        bool // it has asked for its saved state
 }
 
 func (c ReadMail) decide(j *Job, now time.Time) (Decision, error) {
 	a := j.ActorRecord()
-	if err := j.checkReader(c.AssignmentID, c.Through); err != nil || c.Through <= max(a.Read, a.Through, j.Mail().Done) {
+	if err := j.checkReader(c.AssignmentID, c.Through); err != nil || c.Through <= max(a.Read, a.Through, j.Mail().Done) && (a.Stateful || !c.State) {
 		return Decision{Repeat: true}, err
 	}
-	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through}, Actor: new(ActorAttrs)}), nil
+	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through}, Actor: &ActorAttrs{Stateful: c.State}}), nil
 }
 
 // spinBackoff slows down an actor that keeps going to sleep without receiving its messages.
@@ -113,11 +115,16 @@ func (j *Job) awake(d Decision, now time.Time) Decision {
 const maxStrikes = 10
 
 // blamesMessage reports whether a failure that would be final is put down to a message instead:
-// an actor with saved state has failed on it twice in a row, without a reply.
+// a stateful actor has failed twice in a row, with just that message neither answered nor saved.
 func (c *Complete) blamesMessage(j *Job) bool {
 	a := j.ActorRecord()
-	return a.Saved > 0 && a.Read > max(a.Through, a.Replied, j.Mail().Done) && a.FailedAt == a.Read && a.Strikes < maxStrikes &&
+	return a.Stateful && a.Read == j.handled()+1 && a.FailedAt == a.Read && a.Strikes < maxStrikes &&
 		c.Reason == ReasonExit && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
+}
+
+// handled returns the last message that the actor has answered, saved or marked as done.
+func (j *Job) handled() uint64 {
+	return max(j.ActorRecord().Through, j.ActorRecord().Replied, j.Mail().Done)
 }
 
 // rejectMessage ends a failed attempt at no cost, and keeps its last message from the next ones.
@@ -129,11 +136,18 @@ func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
 		{JobAttemptFailed, now, a}}}
 }
 
-// countUnread adds to the event that ends an actor how many messages it will never receive.
+// countUnread adds to the event that ends an actor how many messages it leaves unread. If a
+// stateful one does not succeed, it has also lost those that it has only received.
 func (j *Job) countUnread(events []JobEvent) {
-	n := int(j.Mail().Last-j.Received()) + len(j.ActorRecord().Timers)
 	for i := range events {
-		if e := &events[i]; n > 0 && (e.Type == JobSucceeded || e.Type == JobFailed || e.Type == JobCanceled) {
+		e, read := &events[i], j.Received()
+		if e.Type != JobSucceeded && e.Type != JobFailed && e.Type != JobCanceled {
+			continue
+		}
+		if e.Type != JobSucceeded && j.ActorRecord().Stateful {
+			read = j.handled()
+		}
+		if n := int(j.Mail().Last-read) + len(j.ActorRecord().Timers); n > 0 {
 			e.Attrs.Actor = &ActorAttrs{Unread: n}
 		}
 	}
@@ -155,7 +169,7 @@ func (j *Job) applyActor(e *JobEvent) {
 			a.Spins++
 		}
 	case JobMessagesRead:
-		a.Read = m.Number
+		a.Read, a.Stateful = max(a.Read, m.Number), a.Stateful || x.Stateful
 	case JobMessageReplied:
 		a.Replied = max(a.Replied, m.Number)
 		if a.Read = max(a.Read, m.Number); m.Rejected != "" {
@@ -179,7 +193,7 @@ func (j *Job) applyActor(e *JobEvent) {
 }
 
 // applySaved follows a save. A new value clears the losses, as a checkpoint does. A new position
-// or a sleep also clears the failures, which no loop can abuse: each needs something to happen.
+// also clears the failures. An actor that always fails cannot repeat that, because it needs a new message or end.
 func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
 	advanced := through > a.Through || x.Ends > a.Ends
 	if advanced || x.Checksum != a.Checksum {
@@ -193,7 +207,7 @@ func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
 	if !x.Spare {
 		a.Claims, a.Abandoned, a.Unclaimed = 0, a.Abandoned+a.Unclaimed, 0
 	}
-	a.Children = a.Unclaimed
+	a.Children, a.Stateful = a.Unclaimed, true
 }
 
 func (j *Job) applySlept(e *JobEvent) {

@@ -21,18 +21,20 @@ func TestAttemptFromBeforeARestoreIsFenced(t *testing.T) {
 }
 
 func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
-	for saves, want := range map[bool]int{true: maxStrikes, false: 0} {
+	for _, c := range []struct {
+		stateful              bool
+		batch, rejected, read int
+	}{{true, 1, maxStrikes, maxStrikes}, {true, 2, 0, 0}, {false, 1, 0, 1}} {
 		p := newPatient(t, JobSpec{Actor: true})
 		for !p.State.Terminal() && p.Attempt < 100 {
 			id := p.start()
-			if p.must(PutMail{Body: []byte("1")}); saves {
-				p.must(SaveState{AssignmentID: id, Done: FinishMail{AssignmentID: id}})
-			}
-			p.must(ReadMail{AssignmentID: id, Through: uint64(p.ActorRecord().Rejected + 1)})
+			p.must(PutMail{Body: []byte("1")})
+			p.must(PutMail{Body: []byte("2")})
+			p.must(ReadMail{AssignmentID: id, Through: uint64(p.ActorRecord().Rejected + c.batch), State: c.stateful})
 			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed}})
 		}
-		if p.State != Failed || p.Actor.Rejected != want || p.Actor.Unread != p.Attempt-want-1 {
-			t.Errorf("with state %t: it is %s with %+v", saves, p.State, p.Actor)
+		if p.State != Failed || p.Actor.Rejected != c.rejected || p.Actor.Unread != 2*p.Attempt-c.read {
+			t.Errorf("%+v: it is %s with %+v", c, p.State, p.Actor)
 		}
 	}
 }

@@ -431,7 +431,7 @@ func (j *Job) WakeAt() time.Time {
 	case Retrying:
 		sooner(plain.Value(j.RetryAt))
 	case Pending:
-		if j.Spec.QueueTimeout > 0 && j.StartedAt == nil && !j.Held {
+		if j.Spec.QueueTimeout > 0 && j.StartedAt == nil && j.LastAcked == "" && !j.Held {
 			sooner(j.EligibleAt.Add(j.Spec.QueueTimeout.D()))
 		}
 	case Lost:

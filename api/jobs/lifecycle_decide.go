@@ -170,6 +170,8 @@ func (c Ack) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil
 	case j.Granted():
 		return Decision{Events: []JobEvent{j.started(c.Ran, now)}, Stop: j.wantsStop(now)}, nil
+	case j.Held:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is held", j.ID)
 	case len(c.Places) != len(t.Members):
 		return Decision{}, core.Errorf(core.CodeUnavailable, "other members of job %s have not accepted yet", j.ID).WithHint("try again")
 	}
@@ -211,6 +213,9 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	if j.Lease.Acked {
 		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s was already acknowledged and cannot be refused", c.AssignmentID, j.ID)
+	}
+	if c.Cause == CauseReturned && (j.Attempt > 1 || len(t.Members) > 0) { // only a first assignment can be forgotten
+		c.Cause = CauseNoAck
 	}
 	d := one(JobReleased, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: c.WorkerID, Cause: c.Cause,
 		Message: plain.Cut(c.Message), Exclude: c.Cause == CauseRefused})

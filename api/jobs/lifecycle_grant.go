@@ -19,9 +19,9 @@ type Grant struct {
 const (
 	// grantTimeout is how long after its assignment a granted job may still start, unless its lease is shorter.
 	grantTimeout = 5 * time.Second
-	// maxGrantedSpec bounds the bytes of a granted job's payload, arguments and environment,
+	// maxGrantedSpec bounds the bytes of a granted job's payload, arguments, environment and inputs,
 	// because a worker holds hundreds of grants.
-	maxGrantedSpec = 32 << 10
+	maxGrantedSpec = 64 << 10
 	// maxResultLag is how long before its arrival a granted job's end may be dated.
 	maxResultLag = time.Second
 
@@ -29,15 +29,16 @@ const (
 )
 
 // Grantable reports whether the job's next assignment may be a [Grant]: it is the first, a second
-// start would surprise nobody, and the worker needs nothing but room to start it.
+// start would surprise nobody, and the worker needs no transfer to start it.
 func (j *Job) Grantable() bool {
 	s := &j.Spec
 	switch {
 	case j.Attempt > 0, s.Retry.NoRetry, s.Retry.maxLosses() < 2, s.ConcurrencyKey != "", s.Console != nil:
 	case s.Disconnect.Worker == DisconnectStop, s.Disconnect.LateResult == LateDiscard, s.NotAfter != nil:
 	case s.Nodes != nil, s.Resources[ResourceGPU] > 0, len(s.AnyOf) > 0, s.Checkpoint != nil, j.Lineage != nil:
+	case s.NeedsTrees(), len(s.Secrets) > 0, s.Actor, len(s.Inputs) > 0 && s.Array == nil: // the inputs of an array are in the cache
 	default:
-		return !s.needsFetch() && s.launchSize() <= maxGrantedSpec
+		return s.launchSize() <= maxGrantedSpec
 	}
 	return false
 }
@@ -49,6 +50,9 @@ func (s *JobSpec) launchSize() int {
 	}
 	for name, value := range s.Env {
 		size += len(name) + len(value)
+	}
+	for _, in := range s.Inputs {
+		size += int(min(max(in.Size, 4<<10), maxGrantedSpec)) // a file takes at least a block
 	}
 	return size
 }

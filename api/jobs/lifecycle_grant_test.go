@@ -104,3 +104,13 @@ func (p *patient) next() Assignment {
 	id := p.start()
 	return p.AssignmentOf(id)
 }
+
+func TestLostGrantHasNoQueueTimeout(t *testing.T) {
+	p := newPatient(t, JobSpec{QueueTimeout: 1})
+	for _, c := range []JobCommand{firstGrant, grantExpired, Wake{}, Wake{}} {
+		p.must(c)
+	}
+	if p.State != Pending {
+		t.Errorf("it is %s: %s", p.State, p.Message)
+	}
+}

@@ -73,7 +73,7 @@ func (j *Job) Remedied() (notes []string) {
 		switch t := &j.Attempts[i]; {
 		case t.Stuck && t.End == EndPreempted:
 			notes = append(notes, fmt.Sprintf("attempt %d was %s", t.Number, t.Message))
-		case t.End == EndFailed && t.Counted == "" && !j.State.Terminal():
+		case t.End == EndFailed && t.Counted == "" && !j.State.Terminal() && j.Actor == nil: // an actor's progress has the same effect
 			notes = append(notes, fmt.Sprintf("attempt %d does not count as a failure, because worker %s was quarantined", t.Number, t.WorkerID))
 		}
 	}
@@ -81,10 +81,10 @@ func (j *Job) Remedied() (notes []string) {
 }
 
 // FailedOn returns the workers on which an attempt failed or was stuck, sorted. A retry prefers
-// other workers. Attempts on several hosts do not count.
+// other workers. Attempts on several hosts do not count, nor failures that an actor has got past.
 func (j *Job) FailedOn() (workers []core.WorkerID) {
 	for i := range j.Attempts {
-		if t := &j.Attempts[i]; (t.End == EndFailed || t.Stuck) && len(t.Members) == 0 {
+		if t := &j.Attempts[i]; (t.End == EndFailed && (j.Actor == nil || t.Counted != "") || t.Stuck) && len(t.Members) == 0 {
 			workers = append(workers, t.WorkerID)
 		}
 	}

@@ -62,7 +62,7 @@ var JobTransitions = []Transition{
 	{Scheduled, JobUnblocked, Scheduled, "its dependencies are met, but its start time is in the future"},
 	{Scheduled, JobHeld, Scheduled, "it will not be assigned"},
 	{Pending, JobHeld, Pending, ""},
-	{Assigned, JobHeld, Assigned, "a grant is recalled, another assignment goes on; no other follows"},
+	{Assigned, JobHeld, Assigned, "a grant is recalled, and an ACK is refused"},
 	{Running, JobHeld, Running, "this attempt goes on; no other follows"},
 	{Lost, JobHeld, Lost, ""},
 	{Retrying, JobHeld, Retrying, ""},

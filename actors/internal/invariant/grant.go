@@ -16,10 +16,10 @@ func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 	}
 }
 
-// returned follows the return of a grant, which then is no attempt.
+// returned follows the return of a grant, or of a held job's first assignment, which then is no attempt.
 func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
 	m := j.assignment(d.Attrs.AssignmentID)
-	if m == nil || !m.Granted || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
+	if m == nil || !m.Granted && j.Fold.Attempt != 1 || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
 		k.fail(startAfterDurable, "%s: %s counts as returned, and has started or is not its newest grant", j.ID, d.Attrs.AssignmentID)
 		return
 	}

@@ -20,6 +20,9 @@ func (s *Service) actor(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 // LoadState implements entropy.StateService.
 func (s *Service) LoadState(ctx context.Context, id entropy.JobID) (entropy.ActorState, error) {
 	j, err := s.actor(ctx, id)
+	if attempt, denied := s.readerOf(ctx, id); err == nil && denied == nil && !j.ActorRecord().Stateful {
+		s.cfg.Jobs.Tell(string(id), &job.Command{Cmd: entropy.ReadMail{AssignmentID: attempt, State: true}})
+	}
 	if err != nil || j.ActorRecord().Saved == 0 {
 		return entropy.ActorState{}, err
 	}

@@ -76,7 +76,8 @@ class Actor:
         try:
             while True:
                 wait = max(0.0, min(since + min(limit, rest) - time.monotonic(), WAIT))
-                query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None, "ends": self._ends if ends else None}
+                query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None,
+                         "ends": self._ends if ends else None}
                 page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
                 self._confirmed = position
                 for info in page["messages"]:
@@ -99,7 +100,8 @@ class Actor:
         if self._received is not None and self._received != self._confirmed:
             self._confirmed = self._received
             with suppress(EntropyError):
-                self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query={"after": self._received, "limit": 1}, patience=CONFIRM_PATIENCE)
+                query = {"after": self._received, "limit": 1}
+                self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, patience=CONFIRM_PATIENCE)
 
     def load(self, default: Any = None) -> Any:
         """Returns the state that this actor saved last, or ``default``."""

@@ -189,7 +189,8 @@ class JobPool(Executor):
             if self._client.transport.actor:
                 inputs = [*spec["inputs"], self._key, fingerprint((fn, calls), pickler)]
                 bodies[-1][STABLE] = {**self._body.get(STABLE, {}), "inputs": inputs}
-                bodies[-1]["spec"]["labels"] = {**spec.get("labels", {}), WORK_LABEL: hashlib.sha256(repr(inputs[-2:]).encode()).hexdigest()[:24]}
+                work = hashlib.sha256(repr(inputs[-2:]).encode()).hexdigest()[:24]
+                bodies[-1]["spec"]["labels"] = {**spec.get("labels", {}), WORK_LABEL: work}
             blobs.append(blob)
             if len(blobs) * len(spec["inputs"]) >= BATCH_INPUTS or sum(b.size for b in blobs) >= BATCH_BYTES:
                 yield from self._submit(bodies, blobs, chunk)

@@ -42,11 +42,12 @@ func TestActorsKeepTheirHistory(t *testing.T) {
 		}
 		p.up("work")
 		p.until(`entropy send --ask --idempotency-key poke%d root '"poke"'`, round)
-		if round%6 == 2 {
+		switch round % 6 {
+		case 2:
 			primary, _ := p.killPrimary()
 			p.note(fmt.Sprint("failover", round))
 			p.up(primary)
-		} else if round%6 == 4 {
+		case 4:
 			p.kill("a", "b")
 			p.up("a", "b")
 		}

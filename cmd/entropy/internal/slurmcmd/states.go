@@ -44,7 +44,7 @@ func stateOf(j *entropy.Job) state {
 		return canceled
 	case j.State == entropy.Failed:
 		return failure(j.Reason, j.Message)
-	case j.State == entropy.Running && j.CancelRequested:
+	case j.CancelRequested:
 		return completing
 	case j.State == entropy.Running, j.State == entropy.Lost && j.Spec.Retry.NoRetry: // its worker may still return
 		return running
