@@ -54,6 +54,9 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	if m.Ends != nil {
 		q.Set("ends", strconv.FormatUint(*m.Ends, 10))
 	}
+	if m.Confirm {
+		q.Set("confirm", "true")
+	}
 	if m.WhileChildren {
 		q.Set("while_children", "true")
 	}

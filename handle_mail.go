@@ -1,9 +1,13 @@
 package entropy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // SendOption changes one message.
@@ -58,13 +62,13 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 	if _, limited := ctx.Deadline(); !limited {
 		return Errorf(CodeInvalid, "Ask needs a context with a deadline")
 	}
-	var m Outgoing
+	m := Outgoing{Key: NewID()}
 	for _, option := range options {
 		if option(&m); m.Delay > 0 {
 			return Errorf(CodeInvalid, "Ask cannot delay a message")
 		}
 	}
-	sent, err := h.send(ctx, body, options)
+	sent, err := h.send(ctx, body, append(slices.Clip(options), func(o *Outgoing) { o.Key = m.Key }))
 	if err != nil {
 		return err
 	}
@@ -73,7 +77,7 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 	for got.Body == nil {
 		err := repeat(ctx, 0, true, func() (err error) {
 			got, err = s.AwaitReply(ctx, h.id, sent.Number, MaxWait/2)
-			return err
+			return cmp.Or(err, childkey.CheckReply(got.KeySum, m.Key))
 		})
 		if got.Body == nil && ctx.Err() != nil {
 			return fmt.Errorf("job %s has not replied to message %d: %w", h.id, sent.Number, ctx.Err())

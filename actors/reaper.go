@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -70,15 +71,16 @@ func (r *reaper) check(c *es.Context, ids []entropy.JobID) {
 
 // wakeSleepers wakes the actors whose children ended just before the control plane stopped.
 func (r *reaper) wakeSleepers() any {
+	var failed error
 	for j, err := range pages.Jobs(context.Background(), r.s.cfg.Journal.Jobs, entropy.JobFilter{States: []entropy.State{entropy.Scheduled}, OmitEnv: true}) {
 		if err == nil && j.Sleeping() {
-			err = r.s.wakeParent(j)
+			failed = cmp.Or(failed, r.s.wakeParent(j))
 		}
 		if err != nil || r.s.closing.Load() {
 			return checkedSleepers{err}
 		}
 	}
-	return checkedSleepers{}
+	return checkedSleepers{failed}
 }
 
 // wakeParent wakes a sleeping actor if a child has ended.

@@ -79,7 +79,7 @@ func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []Rec
 			if q.After != confirmed { // a request confirms the messages before it, which would count as unread
 				last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 				defer cancel()
-				_, _ = s.Receive(last, entropy.MailQuery{JobID: r.JobID, After: q.After, Limit: 1})
+				_, _ = s.Receive(last, entropy.MailQuery{JobID: r.JobID, After: q.After, Confirm: true})
 			}
 		}()
 		for since := time.Now(); ; {

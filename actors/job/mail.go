@@ -23,6 +23,7 @@ type FindReply struct{ Number uint64 }
 type FoundMail struct {
 	Job      *entropy.Job // shared: nobody may change it
 	Versions []uint64     // ascending
+	KeySum   uint32       // for FindReply; see entropy.MailReply
 }
 
 // Repeated is the answer to an [entropy.PutMail] whose key is known. One without a body only looks up its key.
@@ -49,6 +50,7 @@ type mailEntry struct {
 	version, reply uint64 // of the events; 0: there is none
 	bytes          int64
 	key            string
+	keySum         uint32
 	rejected       bool
 }
 
@@ -62,7 +64,7 @@ func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
 	if e.Type == entropy.JobMessageReplied {
 		entry.reply, entry.rejected = min(version, cmp.Or(entry.reply, version)), entry.rejected || m.Rejected != ""
 	} else {
-		entry.version, entry.bytes, entry.key = version, m.Bytes, m.Key
+		entry.version, entry.bytes, entry.key, entry.keySum = version, m.Bytes, m.Key, m.KeySum
 		if m.Key != "" {
 			x.keys[m.Key] = m.Number
 		}
@@ -162,7 +164,7 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		c.Reply(a.findMail(m))
 		return
 	case FindReply:
-		found := &FoundMail{Job: a.job}
+		found := &FoundMail{Job: a.job, KeySum: a.mail.messages[m.Number].keySum}
 		if v := a.mail.messages[m.Number].reply; v != 0 {
 			found.Versions = []uint64{v}
 		}

@@ -70,6 +70,6 @@ func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
 	}
 	m.Done = a.informDone(m.Done)
 	caughtUp := m.WakeAfter != nil && m.Through == box.Last && !m.Spare // nothing is left to replay
-	m.Spare = a.claims.Spare(m.AssignmentID) && !caughtUp
+	m.Spare = a.claims.Spare(m.AssignmentID, m.Through) && !caughtUp
 	return m
 }

@@ -24,21 +24,23 @@ type ActorRecord struct {
 	Spins     int     `json:"spins,omitempty"`  // sleeps since the last progress that a waiting message ended at once
 	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
 
-	Began    uint64 `json:"began,omitempty"`     // version of the newest attempt's start; 0: unknown
-	Read     uint64 `json:"read,omitempty"`      // the last message that this attempt has confirmed
-	Replied  uint64 `json:"replied,omitempty"`   // the highest message with a reply
-	FailedAt uint64 `json:"failed_at,omitempty"` // Read at the last failure
-	Strikes  int    `json:"strikes,omitempty"`   // messages rejected since the last progress
-	Rejected int    `json:"rejected,omitempty"`  // messages that it could not handle, and no longer gets
-	Unread   int    `json:"unread,omitempty"`    // messages that it had not received when it finished
+	Began    uint64 `json:"began,omitempty"`    // version of the first start since its last sleep
+	Read     uint64 `json:"read,omitempty"`     // the last message that this attempt has confirmed
+	Replied  uint64 `json:"replied,omitempty"`  // the highest message with a reply
+	Handling uint64 `json:"handling,omitempty"` // after a failure: the message that this attempt got last, until it asks for more
+	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress
+	Rejected int    `json:"rejected,omitempty"` // messages that it could not handle, and no longer gets
+	Unread   int    `json:"unread,omitempty"`   // messages that it had not received when it finished
+
+	LastRejected uint64 `json:"last_rejected,omitempty"` // the number of the newest rejected message
 
 	Restored *uint64 `json:"restored,omitempty"` // Mailbox.Last after the last restore that found it running
 	Stale    bool    `json:"stale,omitempty"`    // the attempt is from before that restore
 
 	Claims    uint64 `json:"claims,omitempty"`    // version of the oldest event with a [ChildClaim] that is still open; 0: none
-	Children  int    `json:"children,omitempty"`  // children that the saved state does not cover
+	Children  int    `json:"children,omitempty"`  // children and timers that the saved state does not cover
 	Unclaimed int    `json:"unclaimed,omitempty"` // those of them that the newest attempt has not asked for
-	Abandoned int    `json:"abandoned,omitempty"` // children that were still unclaimed at a sleep
+	Abandoned int    `json:"abandoned,omitempty"` // those that were still unclaimed when it had caught up
 }
 
 // Timer is a delayed message.
@@ -103,10 +105,10 @@ func (j *Job) ActorNotes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("it left %s unread", messages(a.Unread)))
 	}
 	if a.Rejected > 0 {
-		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle", messages(a.Rejected)))
+		notes = append(notes, fmt.Sprintf("it rejected %s that it could not handle, most recently number %d", messages(a.Rejected), a.LastRejected))
 	}
 	if n := a.Unclaimed + a.Abandoned; n > 0 {
-		notes = append(notes, fmt.Sprintf("children of earlier attempts that it has left unclaimed: %d", n))
+		notes = append(notes, fmt.Sprintf("children and timers of earlier attempts that it has left unclaimed: %d", n))
 	}
 	return notes
 }

@@ -21,8 +21,9 @@ type ActorAttrs struct {
 	Children  int          `json:"children,omitempty"`
 	Unclaimed int          `json:"unclaimed,omitempty"`
 
-	Stateful bool `json:"stateful,omitempty"` // messages_read
-	Unread   int  `json:"unread,omitempty"`   // of the job's end
+	Stateful bool    `json:"stateful,omitempty"` // messages_read
+	Handling *uint64 `json:"handling,omitempty"` // messages_read; nil: unchanged
+	Unread   int     `json:"unread,omitempty"`   // of the job's end
 }
 
 // ChildClaim ties one request of an attempt to a child or a delayed message.
@@ -30,6 +31,7 @@ type ChildClaim struct {
 	Request string `json:"request,omitempty"` // unique within the attempt; "": the child was refused, and is forgotten
 	Work    string `json:"work,omitempty"`    // a hash of what was asked for
 	Name    string `json:"name"`              // says how the child is found, by its key or its ID
+	Message uint64 `json:"message,omitempty"` // ActorRecord.Handling at the request
 }
 
 // ClaimChildren records claims before their children are created.
@@ -74,15 +76,18 @@ func (c SaveState) decide(j *Job, now time.Time) (Decision, error) {
 type ReadMail struct {
 	AssignmentID core.AssignmentID
 	Through      uint64
-	State        bool // it has asked for its saved state
+	State        bool    // it has asked for its saved state
+	Handling     *uint64 // see ActorRecord; nil: unchanged
 }
 
 func (c ReadMail) decide(j *Job, now time.Time) (Decision, error) {
 	a := j.ActorRecord()
-	if err := j.checkReader(c.AssignmentID, c.Through); err != nil || c.Through <= max(a.Read, a.Through, j.Mail().Done) && (a.Stateful || !c.State) {
+	news := c.Through > max(a.Read, a.Through, j.Mail().Done) || c.State && !a.Stateful || c.Handling != nil && *c.Handling != a.Handling
+	if err := j.checkReader(c.AssignmentID, c.Through); err != nil || !news {
 		return Decision{Repeat: true}, err
 	}
-	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through}, Actor: &ActorAttrs{Stateful: c.State}}), nil
+	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through},
+		Actor: &ActorAttrs{Stateful: c.State, Handling: c.Handling}}), nil
 }
 
 // spinBackoff slows down an actor that keeps going to sleep without receiving its messages.
@@ -115,10 +120,10 @@ func (j *Job) awake(d Decision, now time.Time) Decision {
 const maxStrikes = 10
 
 // blamesMessage reports whether a failure that would be final is put down to a message instead:
-// a stateful actor has failed twice in a row, with just that message neither answered nor saved.
+// a stateful actor was handling it, and has answered or saved all the earlier ones.
 func (c *Complete) blamesMessage(j *Job) bool {
 	a := j.ActorRecord()
-	return a.Stateful && a.Read == j.handled()+1 && a.FailedAt == a.Read && a.Strikes < maxStrikes &&
+	return a.Handling == j.handled()+1 && a.Strikes < maxStrikes &&
 		c.Reason == ReasonExit && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
 }
 
@@ -130,7 +135,7 @@ func (j *Job) handled() uint64 {
 // rejectMessage ends a failed attempt at no cost, and keeps its last message from the next ones.
 func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
 	a.RetryAt = &now
-	rejection := &MailAttrs{Number: j.Actor.Read, Rejected: "it kept failing on this message"}
+	rejection := &MailAttrs{Number: j.Actor.Handling, Rejected: "it kept failing on this message"}
 	return Decision{Events: []JobEvent{
 		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: new(ActorAttrs)}},
 		{JobAttemptFailed, now, a}}}
@@ -159,7 +164,10 @@ func (j *Job) applyActor(e *JobEvent) {
 	a, x, m, version := j.ActorRecord(), plain.Value(e.Attrs.Actor), e.Attrs.Mail, j.Version+1
 	switch e.Type {
 	case JobStarted:
-		a.Began, a.Read, a.WakeAfter, a.Stale, a.Unclaimed = version, 0, nil, false, a.Children
+		if a.WakeAfter != nil {
+			a.Began = version
+		}
+		a.Handling, a.Read, a.WakeAfter, a.Stale, a.Unclaimed = 0, 0, nil, false, a.Children
 	case JobChildrenClaimed:
 		a.Claims, a.Children, a.Unclaimed = cmp.Or(a.Claims, version), x.Children, x.Unclaimed
 	case JobStateSaved:
@@ -170,16 +178,15 @@ func (j *Job) applyActor(e *JobEvent) {
 		}
 	case JobMessagesRead:
 		a.Read, a.Stateful = max(a.Read, m.Number), a.Stateful || x.Stateful
+		a.Handling = *cmp.Or(x.Handling, &a.Handling)
 	case JobMessageReplied:
 		a.Replied = max(a.Replied, m.Number)
 		if a.Read = max(a.Read, m.Number); m.Rejected != "" {
-			a.Rejected, a.Strikes = a.Rejected+1, a.Strikes+1
+			a.Rejected, a.Strikes, a.LastRejected = a.Rejected+1, a.Strikes+1, m.Number
 			j.clearFailures()
 		}
 	case JobMessageDelayed, JobMessageReceived:
 		a.applyTimer(e, version)
-	case JobAttemptFailed:
-		a.FailedAt = a.Read
 	case JobPreemptRequested:
 		if e.Attrs.Actor != nil { // see Requeue.Restored
 			a.Stale, a.Restored = true, new(j.Mail().Last)
@@ -195,7 +202,7 @@ func (j *Job) applyActor(e *JobEvent) {
 // applySaved follows a save. A new value clears the losses, as a checkpoint does. A new position
 // also clears the failures. An actor that always fails cannot repeat that, because it needs a new message or end.
 func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
-	advanced := through > a.Through || x.Ends > a.Ends
+	advanced := through > max(a.Through, a.LastRejected) || x.Ends > a.Ends
 	if advanced || x.Checksum != a.Checksum {
 		j.applyRefunded("")
 	}

@@ -9,6 +9,7 @@ import (
 func TestAttemptFromBeforeARestoreIsFenced(t *testing.T) {
 	p := newPatient(t, JobSpec{Actor: true, Checkpoint: &CheckpointPolicy{}, Retry: RetryPolicy{MaxAttempts: 1}})
 	id := p.start()
+	p.must(Requeue{})
 	p.must(Requeue{Restored: true})
 	p.must(PutMail{Body: []byte("1")})
 	for _, c := range []JobCommand{SaveState{AssignmentID: id, Through: 1}, ReplyToMail{AssignmentID: id, Number: 1}, AskCheckpoint{AssignmentID: id, WorkerID: "w"}} {
@@ -16,7 +17,7 @@ func TestAttemptFromBeforeARestoreIsFenced(t *testing.T) {
 			t.Errorf("%T: %v", c, err)
 		}
 	}
-	p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed}})
+	p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeSucceeded}})
 	p.must(ReplyToMail{AssignmentID: p.start(), Number: 1})
 }
 
@@ -31,6 +32,10 @@ func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
 			p.must(PutMail{Body: []byte("1")})
 			p.must(PutMail{Body: []byte("2")})
 			p.must(ReadMail{AssignmentID: id, Through: uint64(p.ActorRecord().Rejected + c.batch), State: c.stateful})
+			if c.stateful { // saving at each start is no progress
+				p.must(SaveState{AssignmentID: id, Through: p.Actor.LastRejected, Done: FinishMail{AssignmentID: id}})
+				p.must(ReadMail{AssignmentID: id, Handling: new(p.Actor.Read)})
+			}
 			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed}})
 		}
 		if p.State != Failed || p.Actor.Rejected != c.rejected || p.Actor.Unread != 2*p.Attempt-c.read {

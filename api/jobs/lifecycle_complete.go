@@ -116,11 +116,11 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 	case j.CancelRequested: // also a success: whoever canceled it was told that it ends canceled
 		a.Reason = ReasonCancel
 		return accepted(one(JobCanceled, now, a))
-	case c.Outcome == OutcomeSucceeded:
+	case c.Outcome == OutcomeSucceeded && !j.ActorRecord().Stale:
 		return accepted(one(JobSucceeded, now, c.success(a)))
 	case c.Outcome == OutcomeStopped:
 		return accepted(c.stopped(j, a, now))
-	case j.ActorRecord().Stale: // its calls were refused
+	case j.ActorRecord().Stale: // its calls were refused, so even a success may be partial
 		a.Reason = ReasonPreempt
 		return accepted(one(JobPreempted, now, a))
 	case c.blamesMessage(j) && !c.snoozes(j):

@@ -18,7 +18,8 @@ type MailAttrs struct {
 	Bytes  int64           `json:"bytes"`  // of the body; of job.messages_done, of the messages that it covers
 	Body   json.RawMessage `json:"body,omitempty"`
 	From   core.JobID      `json:"from,omitempty"`
-	Key    string          `json:"key,omitempty"` // a hash of the sender and its key
+	Key    string          `json:"key,omitempty"`     // a hash of the sender and its key
+	KeySum uint32          `json:"key_sum,omitempty"` // see MailReply
 
 	Delayed  uint64 `json:"delayed,omitempty"`  // version of the job.message_delayed that has the body and the sender
 	Rejected string `json:"rejected,omitempty"` // see MailReply.Reject
@@ -67,6 +68,7 @@ type PutMail struct {
 	From      core.JobID
 	Principal string
 	Key       string    // see MailAttrs
+	KeySum    uint32    // see MailReply
 	KeySince  time.Time // no older message can have the key
 	Delay     time.Duration
 }
@@ -87,7 +89,7 @@ func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
 		return c.delay(j, now)
 	}
 	return j.awake(one(JobMessageReceived, now,
-		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), now), nil
+		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key, KeySum: c.KeySum}}), now), nil
 }
 
 // ReplyToMail stores the running attempt's reply to a message.

@@ -63,6 +63,8 @@ type MailQuery struct {
 	WhileChildren bool
 	// Ends adds the ends of children that follow this Mail.Seq, and that the saved state does not cover.
 	Ends *uint64
+	// Confirm asks for nothing. It only reports the messages through After as read.
+	Confirm bool
 }
 
 // MailPage is a run of messages. Only rejected ones are left out.
@@ -78,6 +80,8 @@ type MailReply struct {
 	Body json.RawMessage `json:"body,omitempty"` // nil: there is none yet
 	// Reject, in place of a body, says why the actor cannot handle the message. No attempt gets it again.
 	Reject string `json:"reject,omitempty"`
+	// KeySum is the CRC-32 of the key of the message that is answered; 0: unknown. It is ignored in requests.
+	KeySum uint32 `json:"key_sum,omitempty"`
 }
 
 // MailDone gives up messages.

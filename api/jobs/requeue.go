@@ -38,7 +38,7 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only a running job can be requeued", j.ID, j.State)
 	case j.CancelRequested:
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is being canceled", j.ID)
-	case j.PreemptRequested:
+	case j.PreemptRequested && (!c.Restored || j.ActorRecord().Stale):
 		return Decision{Repeat: true, Stop: ReasonPreempt}, nil
 	}
 	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID,

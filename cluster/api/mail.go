@@ -48,7 +48,8 @@ func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error 
 
 func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) error {
 	q := newQuery(r)
-	m := entropy.MailQuery{JobID: id, Limit: int(q.number("limit", 0, entropy.MaxBatch)), Wait: q.wait("wait"), WhileChildren: q.flag("while_children")}
+	m := entropy.MailQuery{JobID: id, Limit: int(q.number("limit", 0, entropy.MaxBatch)), Wait: q.wait("wait"),
+		WhileChildren: q.flag("while_children"), Confirm: q.flag("confirm")}
 	if r.URL.Query().Has("after") {
 		m.After = new(uint64(q.number("after", 0, math.MaxInt64)))
 	}

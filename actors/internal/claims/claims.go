@@ -6,6 +6,7 @@
 package claims
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -43,27 +44,20 @@ type Named struct {
 
 // Table holds the open claims of one actor. It is a fold of the job's events.
 type Table struct {
-	all      map[string]*claim // by name
-	children int               // in all, without timers
-	made     int
+	all  map[string]*claim // by name
+	made int
 
 	attempt entropy.AssignmentID
 	held    map[string]*claim   // by the attempt's request
 	free    map[string][]*claim // of earlier attempts, the oldest first, by work and by request; some may be held by now
-	claimed int                 // children in held
+
+	newMail uint64 // the first message that no earlier attempt can have received; 0: none
 }
 
 type claim struct {
 	entropy.ChildClaim
 	order int
 	held  bool
-}
-
-func (c *claim) children() int {
-	if strings.HasPrefix(c.Name, Timer) {
-		return 0
-	}
-	return 1
 }
 
 // New returns an empty table.
@@ -74,7 +68,7 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	if t.attempt == attempt {
 		return
 	}
-	t.attempt, t.held, t.free, t.claimed = attempt, map[string]*claim{}, map[string][]*claim{}, 0
+	t.attempt, t.held, t.free = attempt, map[string]*claim{}, map[string][]*claim{}
 	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
 		c.held = false
 		for _, by := range []string{spec(c.Request), c.Work} {
@@ -89,6 +83,12 @@ func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1]
 // Apply follows an event of the job. Applying the result of [Table.Claim] changes nothing.
 func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
+	case e.Type == entropy.JobStarted:
+		t.newMail = 0
+	case e.Type == entropy.JobMessageReceived:
+		t.newMail = cmp.Or(t.newMail, e.Attrs.Mail.Number)
+	case e.Type == entropy.JobMessageReplied && e.Attrs.Mail.Rejected != "":
+		t.closeCausedBy(e.Attrs.Mail.Number)
 	case e.Type == entropy.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
 		for _, c := range e.Attrs.Actor.Claims {
@@ -104,26 +104,34 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 	}
 }
 
+// closeCausedBy closes the claims of a rejected message, which the next one must not inherit.
+func (t *Table) closeCausedBy(message uint64) {
+	for _, c := range t.held {
+		if c.Message == message {
+			t.note(entropy.ChildClaim{Name: c.Name})
+		}
+	}
+}
+
 func (t *Table) note(x entropy.ChildClaim) {
 	c := t.all[x.Name]
 	if c == nil {
 		c = &claim{ChildClaim: x, order: t.made}
-		t.all[x.Name], t.children, t.made = c, t.children+c.children(), t.made+1
+		t.all[x.Name], t.made = c, t.made+1
 	}
 	if !c.held {
-		c.held, c.Request, t.held[x.Request], t.claimed = true, x.Request, c, t.claimed+c.children()
+		c.held, c.Request, t.held[x.Request], c.Message = true, x.Request, c, x.Message
 	}
 	if x.Request == "" {
 		delete(t.all, c.Name)
 		delete(t.held, c.Request)
-		t.children, t.claimed = t.children-c.children(), t.claimed-c.children()
 	}
 }
 
-// Spare reports whether earlier attempts have claims that this one has not taken over.
-func (t *Table) Spare(attempt entropy.AssignmentID) bool {
+// Spare reports whether earlier attempts have claims that this one may still take over after a message.
+func (t *Table) Spare(attempt entropy.AssignmentID, through uint64) bool {
 	t.begin(attempt)
-	return len(t.all) > len(t.held)
+	return len(t.all) > len(t.held) && (t.newMail == 0 || through < t.newMail)
 }
 
 // Claim answers the requests, and returns the command that records that. If the command fails,
@@ -138,6 +146,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren)
 	for _, name := range m.Refused {
 		record(entropy.ChildClaim{Name: name})
 	}
+	anyClosed := j.ActorRecord().Saved > 0 || j.ActorRecord().Rejected > 0
 	for i, r := range m.Requests {
 		if r.Exact { // no request without a name may match it
 			r.Work = "=" + r.Work
@@ -146,16 +155,16 @@ func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren)
 		switch {
 		case c != nil:
 			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work}
-		case r.Exact, strings.HasPrefix(r.Name, Timer), j.ActorRecord().Saved == 0 && t.all[r.Name] == nil:
+		case r.Exact, t.all[r.Name] == nil && (strings.HasPrefix(r.Name, Timer) || !anyClosed):
 			names[i].Name = r.Name // which also finds a child that an earlier release created
 		default:
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name})
+			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling})
 		}
 	}
-	cmd.Children, cmd.Unclaimed = t.children, t.children-t.claimed
+	cmd.Children, cmd.Unclaimed = len(t.all), len(t.all)-len(t.held)
 	return names, cmd
 }
 

@@ -142,7 +142,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 		return entropy.Sent{}, err
 	}
 	who := entropy.PrincipalFrom(ctx)
-	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D()}
+	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D(), KeySum: childkey.Sum(m.Key)}
 	if who.Role == entropy.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
@@ -261,6 +261,7 @@ func (s *Service) AwaitReply(ctx context.Context, id entropy.JobID, number uint6
 			return false, err
 		}
 		found := v.(*job.FoundMail)
+		reply.KeySum = found.KeySum
 		switch j := found.Job; {
 		case len(found.Versions) > 0:
 			events, err := s.mailAt(ctx, id, found.Versions)

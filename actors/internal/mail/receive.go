@@ -18,6 +18,9 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 	if who.Role == entropy.RoleJob && q.After != nil { // without this, the messages may be reported as unread
 		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: entropy.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
 	}
+	if q.Confirm {
+		return entropy.MailPage{Messages: []entropy.Mail{}}, nil
+	}
 	ends := func() ([]end, error) { return nil, nil }
 	if q.Ends != nil {
 		actor, err := s.actor(ctx, q.JobID)
@@ -31,7 +34,7 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		page.Children, _ = s.cfg.Unfinished(q.JobID) // first: a child sends before it ends
 		j, history, err := s.history(ctx, q.JobID, find, ends)
 		if err == nil && who.Role == entropy.RoleJob {
-			err = j.CheckAttempt(entropy.AssignmentID(who.Token))
+			history, err = s.deliver(ctx, j, entropy.AssignmentID(who.Token), history)
 		}
 		if err != nil {
 			return false, err
@@ -40,6 +43,21 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		return len(history) > 0 || j.State.Terminal() || q.WhileChildren && page.Children == 0, nil
 	}, keys...)
 	return page, err
+}
+
+// deliver returns the part of a history that an attempt gets. After a failure, a stateful actor gets
+// one item at a time, and that is journaled, so that the next failure shows which message it was handling.
+func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, history []entropy.Mail) ([]entropy.Mail, error) {
+	a := j.ActorRecord()
+	if err := j.CheckAttempt(attempt); err != nil || j.Failures == 0 || !a.Stateful || a.Stale {
+		return history, err
+	}
+	var number uint64
+	if len(history) > 0 {
+		history, number = history[:1], history[0].Number
+	}
+	_, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.ReadMail{AssignmentID: attempt, Handling: &number}})
+	return history, err
 }
 
 // history returns an actor's next messages and children's ends in the journal's order. Whichever

@@ -61,7 +61,7 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 }
 
 // planSleep sets the position after which a child's end is news to an actor. One that does not
-// receive ends may have looked at its children at any time since its attempt started.
+// receive ends may have looked at its children at any time since it woke.
 func (s *Service) planSleep(ctx context.Context, id entropy.JobID, save *entropy.SaveState, receivesEnds bool) error {
 	j, err := s.actor(ctx, id)
 	if err != nil {

@@ -23,7 +23,7 @@ CONFIRM_PATIENCE = 5  # seconds
 
 
 class Message:
-    """One message from an actor's mailbox."""
+    """One message from an actor's mailbox. For a child's end, ``sender`` is the child and ``ended`` its state."""
 
     def __init__(self, to: Actor, info: dict[str, Any]) -> None:
         """Used by ``Actor.receive``."""
@@ -38,7 +38,7 @@ class Message:
         self._to.client.call("POST", route("/v1/jobs/{}/messages/{}/reply", self._to.id, str(self.number)), {"body": body})
 
     def __repr__(self) -> str:
-        return f"<Message {self.number}: {self.body!r}>"
+        return f"<Message: {self.sender!r} {self.ended}>" if self.ended else f"<Message {self.number}: {self.body!r}>"
 
 
 class Actor:
@@ -100,7 +100,7 @@ class Actor:
         if self._received is not None and self._received != self._confirmed:
             self._confirmed = self._received
             with suppress(EntropyError):
-                query = {"after": self._received, "limit": 1}
+                query = {"after": self._received, "confirm": "true"}
                 self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, patience=CONFIRM_PATIENCE)
 
     def load(self, default: Any = None) -> Any:

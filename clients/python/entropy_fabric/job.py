@@ -363,7 +363,7 @@ class Job:
         """Sends a message, and returns the actor's reply. Raises TimeoutError, or Conflict if the
         actor ends without a reply. The message stays in the mailbox either way."""
         limit = seconds(timeout)
-        return mail.await_reply(self._client, self.id, self.send(body, key=key), limit)
+        return mail.ask(self._client, self.id, body, key, limit)
 
     def signal(self, signal: Union[str, int]) -> None:
         """Sends a signal, such as "USR1" or ``signal.SIGHUP``, to the first process of a running

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
+import zlib
 from signal import Signals
 from typing import TYPE_CHECKING, Any
 
-from .errors import InvalidRequest, Unavailable
+from .errors import InvalidRequest, NotFound, Unavailable
 from .ids import new_id
 from .logs import WAIT
 from .transport import REQUEST_TIMEOUT, encode, route
@@ -21,8 +22,14 @@ def send(client: Client, job: str, body: Any, key: str | None, delay: float | No
     return int(client.call("POST", route("/v1/jobs/{}/messages", job), {"body": body, "key": key or new_id(), **later})["number"])
 
 
-def await_reply(client: Client, job: str, number: int, timeout: float) -> Any:
-    """Returns the reply to a message."""
+def ask(client: Client, job: str, body: Any, key: str | None, timeout: float) -> Any:
+    """Stores a message, and returns its reply."""
+    key = key or new_id()
+    return await_reply(client, job, send(client, job, body, key), timeout, key)
+
+
+def await_reply(client: Client, job: str, number: int, timeout: float, key: str | None = None) -> Any:
+    """Returns the reply to a message. After a restore, only its key tells it from another with that number."""
     end, path = time.monotonic() + timeout, route("/v1/jobs/{}/messages/{}/reply", job, str(number))
     late = f"job {job} has not replied to message {number} within {timeout:g} s"
     while True:
@@ -32,6 +39,8 @@ def await_reply(client: Client, job: str, number: int, timeout: float) -> Any:
             reply = client.call("GET", path, query={"wait": f"{wait:.3f}s"}, wait=wait, patience=left)
         except Unavailable as e:
             raise TimeoutError(f"{late}: {e.message}") from e
+        if key and reply.get("key_sum") not in (None, zlib.crc32(key.encode())):
+            raise NotFound("the message was lost in a restore of the control plane", "send it again", "not_found")
         if "body" in reply:
             return reply["body"]
         if time.monotonic() >= end:

@@ -116,7 +116,7 @@ func (n *node) act(ctx context.Context, item string) error {
 		return job.RetryAfter(errors.Join(err, errors.New("crash")), time.Millisecond)
 	case luck == 1:
 		return job.Save(ctx, n)
-	case luck == 2 && n.Open > 0 && item != "start":
+	case luck == 2 && n.Open > 0:
 		return job.Sleep(ctx, n)
 	}
 	return nil

@@ -32,8 +32,8 @@ function notes({ actor: a, state }: Job): string[] {
     state === "scheduled" && a?.saved ? "It sleeps until a message arrives or a child ends." : "",
     a?.timers?.length ? `It has ${count(a.timers.length, "delayed message")}.` : "",
     a?.unread ? `It left ${count(a.unread, "message")} unread.` : "",
-    a?.rejected ? `It rejected ${count(a.rejected, "message")} that it could not handle.` : "",
-    unclaimed ? `Children of earlier attempts that it has left unclaimed: ${number(unclaimed)}.` : "",
+    a?.rejected ? `It rejected ${count(a.rejected, "message")} that it could not handle, most recently number ${String(a.last_rejected)}.` : "",
+    unclaimed ? `Children and timers of earlier attempts that it has left unclaimed: ${number(unclaimed)}.` : "",
   ].filter(Boolean);
 }
 

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -124,7 +126,7 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	var reply entropy.MailReply
 	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
 		reply, err = service.AwaitReply(ctx, id, sent.Number, wait)
-		return reply.Body != nil, err
+		return reply.Body != nil, cmp.Or(err, childkey.CheckReply(reply.KeySum, m.Key))
 	})
 	if errors.Is(err, errPollTimeout) {
 		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("job %s has not replied to message %d within %s", id, sent.Number, timeout)}

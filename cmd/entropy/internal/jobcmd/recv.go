@@ -130,7 +130,7 @@ func takeMail(ctx context.Context, a *cli.App, s entropy.ActorService, q *entrop
 		return to, a.One(m, func() error { return printBody(a, body) })
 	})
 	if err == nil && m.Ended == "" { // this confirms it; if it fails, the message may be reported as unread
-		_, _ = s.Receive(ctx, entropy.MailQuery{JobID: q.JobID, After: &to, Limit: 1})
+		_, _ = s.Receive(ctx, entropy.MailQuery{JobID: q.JobID, After: &to, Confirm: true})
 	}
 	return err
 }
