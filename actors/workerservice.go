@@ -191,7 +191,9 @@ func (s *System) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy
 	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		x := r.Items[i]
 		cause := entropy.CauseRefused
-		if x.Transient {
+		if x.Transient && x.Message == "" { // a stopping worker returns its whole last claim, also what is no grant
+			cause = entropy.CauseReturned
+		} else if x.Transient {
 			cause = entropy.CauseTransient
 		}
 		return x.JobID, x.AssignmentID, entropy.GiveBack{AssignmentID: x.AssignmentID, WorkerID: w, Cause: cause, Message: x.Message}
