@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-
-	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // SendOption changes one message.
@@ -77,7 +75,7 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 	for got.Body == nil {
 		err := repeat(ctx, 0, true, func() (err error) {
 			got, err = s.AwaitReply(ctx, h.id, sent.Number, MaxWait/2)
-			return cmp.Or(err, childkey.CheckReply(got.KeySum, m.Key))
+			return cmp.Or(err, got.CheckKey(m.Key))
 		})
 		if got.Body == nil && ctx.Err() != nil {
 			return fmt.Errorf("job %s has not replied to message %d: %w", h.id, sent.Number, ctx.Err())

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"hash/crc32"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -82,6 +83,15 @@ type MailReply struct {
 	Reject string `json:"reject,omitempty"`
 	// KeySum is the CRC-32 of the key of the message that is answered; 0: unknown. It is ignored in requests.
 	KeySum uint32 `json:"key_sum,omitempty"`
+}
+
+// CheckKey returns an error if r does not belong to the message that was sent with a key. After a
+// restore, the number of a lost message is given to another one.
+func (r MailReply) CheckKey(key string) error {
+	if r.KeySum == 0 || key == "" || r.KeySum == crc32.ChecksumIEEE([]byte(key)) {
+		return nil
+	}
+	return core.Errorf(core.CodeNotFound, "the message was lost in a restore of the control plane; send it again")
 }
 
 // MailDone gives up messages.

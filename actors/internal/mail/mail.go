@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"time"
@@ -142,7 +143,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 		return entropy.Sent{}, err
 	}
 	who := entropy.PrincipalFrom(ctx)
-	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D(), KeySum: childkey.Sum(m.Key)}
+	put := entropy.PutMail{Body: body, Principal: who.String(), Delay: m.Delay.D(), KeySum: crc32.ChecksumIEEE([]byte(m.Key))}
 	if who.Role == entropy.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
-	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -126,7 +125,7 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	var reply entropy.MailReply
 	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
 		reply, err = service.AwaitReply(ctx, id, sent.Number, wait)
-		return reply.Body != nil, cmp.Or(err, childkey.CheckReply(reply.KeySum, m.Key))
+		return reply.Body != nil, cmp.Or(err, reply.CheckKey(m.Key))
 	})
 	if errors.Is(err, errPollTimeout) {
 		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("job %s has not replied to message %d within %s", id, sent.Number, timeout)}
