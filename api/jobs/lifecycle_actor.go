@@ -22,7 +22,7 @@ type ActorAttrs struct {
 	Unclaimed int          `json:"unclaimed,omitempty"`
 
 	Stateful bool    `json:"stateful,omitempty"` // messages_read
-	Handling *uint64 `json:"handling,omitempty"` // messages_read; nil: unchanged
+	Handling *uint64 `json:"handling,omitempty"` // messages_read, and a rejection for failures; nil: unchanged
 	Unread   int     `json:"unread,omitempty"`   // of the job's end
 }
 
@@ -137,7 +137,7 @@ func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
 	a.RetryAt = &now
 	rejection := &MailAttrs{Number: j.Actor.Handling, Rejected: "it kept failing on this message"}
 	return Decision{Events: []JobEvent{
-		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: new(ActorAttrs)}},
+		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: &ActorAttrs{Handling: &rejection.Number}}},
 		{JobAttemptFailed, now, a}}}
 }
 

@@ -87,7 +87,8 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 		t.newMail = 0
 	case e.Type == entropy.JobMessageReceived:
 		t.newMail = cmp.Or(t.newMail, e.Attrs.Mail.Number)
-	case e.Type == entropy.JobMessageReplied && e.Attrs.Mail.Rejected != "":
+	case e.Type == entropy.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
+		t.begin(e.Attrs.AssignmentID)
 		t.closeCausedBy(e.Attrs.Mail.Number)
 	case e.Type == entropy.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
@@ -105,9 +106,10 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 }
 
 // closeCausedBy closes the claims of a rejected message, which the next one must not inherit.
+// Those that the attempt has not reached are among them: an earlier one may have failed later.
 func (t *Table) closeCausedBy(message uint64) {
-	for _, c := range t.held {
-		if c.Message == message {
+	for _, c := range t.all {
+		if !c.held || c.Message == message {
 			t.note(entropy.ChildClaim{Name: c.Name})
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"hash/crc32"
 	"slices"
 	"strings"
@@ -158,10 +159,16 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if !ok {
 		return entropy.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
 	}
+	if put.Delay > 0 && put.From != "" { // like a child, an actor's timer is identified by its key alone
+		return entropy.Sent{Number: repeated.Number}, nil
+	}
 	first, err := s.mailAt(ctx, to, []uint64{repeated.Version})
 	if err == nil && !sameJSON(first[0].Body, body) {
-		err = entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for message %d of job %s, which has another body",
-			m.Key, repeated.Number, to)
+		which := "a delayed message"
+		if repeated.Number > 0 {
+			which = fmt.Sprint("message ", repeated.Number)
+		}
+		err = entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for %s of job %s, which has another body", m.Key, which, to)
 	}
 	return entropy.Sent{Number: repeated.Number}, err
 }
