@@ -38,8 +38,9 @@ type Claim struct {
 
 // Named answers a request.
 type Named struct {
-	Name  string
-	Known bool // it was claimed for this work before
+	Name      string
+	Known     bool // it was claimed for this work before
+	Inherited bool // an earlier attempt claimed it, and this one has used it for no other work
 }
 
 // Table holds the open claims of one actor. It is a fold of the job's events.
@@ -56,8 +57,10 @@ type Table struct {
 
 type claim struct {
 	entropy.ChildClaim
-	order int
-	held  bool
+	order     int
+	held      bool
+	inherited bool
+	asked     string // the work for which the attempt holds it
 }
 
 // New returns an empty table.
@@ -70,7 +73,7 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	}
 	t.attempt, t.held, t.free = attempt, map[string]*claim{}, map[string][]*claim{}
 	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
-		c.held = false
+		c.held, c.inherited = false, true
 		for _, by := range []string{spec(c.Request), c.Work} {
 			t.free[by] = append(t.free[by], c)
 		}
@@ -107,9 +110,10 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 
 // closeCausedBy closes the claims of a rejected message, which the next one must not inherit.
 // Those that the attempt has not reached are among them: an earlier one may have failed later.
+// Those that are older than the message are not.
 func (t *Table) closeCausedBy(message uint64) {
 	for _, c := range t.all {
-		if !c.held || c.Message == message {
+		if c.Last >= message && (!c.held || c.Message == message) {
 			t.note(entropy.ChildClaim{Name: c.Name})
 		}
 	}
@@ -122,7 +126,7 @@ func (t *Table) note(x entropy.ChildClaim) {
 		t.all[x.Name], t.made = c, t.made+1
 	}
 	if !c.held {
-		c.held, c.Request, t.held[x.Request], c.Message = true, x.Request, c, x.Message
+		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
 	}
 	if x.Request == "" {
 		delete(t.all, c.Name)
@@ -156,14 +160,14 @@ func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren)
 		c := t.find(r)
 		switch {
 		case c != nil:
-			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work}
+			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work, c.inherited && (!c.held || c.asked == r.Work)}
 		case r.Exact, t.all[r.Name] == nil && (strings.HasPrefix(r.Name, Timer) || !anyClosed):
 			names[i].Name = r.Name // which also finds a child that an earlier release created
 		default:
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling})
+			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling, Last: j.Mail().Last})
 		}
 	}
 	cmd.Children, cmd.Unclaimed = len(t.all), len(t.all)-len(t.held)

@@ -112,18 +112,31 @@ func (s *Service) decode(ctx context.Context, id entropy.JobID, raw *entropy.Eve
 // keySkew is how much older than its random key a message may seem, because clocks differ.
 const keySkew = 10 * time.Minute
 
-// setKey gives a message its key. An actor's delayed message without a chosen key is claimed like
-// a child, so that a replay sets no second timer.
-func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string) error {
+// claim passes a claim to the calling actor.
+func (s *Service) claim(ctx context.Context, c *claims.Claim) ([]claims.Named, error) {
+	who := entropy.PrincipalFrom(ctx)
+	c.Assignment = entropy.AssignmentID(who.Token)
+	v, err := s.cfg.Jobs.Ask(ctx, who.Name, c).Await(ctx)
+	names, _ := v.([]claims.Named)
+	return names, err
+}
+
+// setKey gives a message its key. An actor's delayed message is claimed like a child, so that a
+// replay sets no second timer. It returns that claim, if any.
+func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string) (timer claims.Named, _ error) {
 	who, made := entropy.PrincipalFrom(ctx), childkey.Generated(key)
-	if put.Delay > 0 && who.Role == entropy.RoleJob && !made.IsZero() {
-		work, _ := claims.Hash(to, put.Body) // the body is valid
-		claim := &claims.Claim{Assignment: entropy.AssignmentID(who.Token), Requests: []claims.Request{{Name: claims.Timer + key, Work: work}}}
-		v, err := s.cfg.Jobs.Ask(ctx, who.Name, claim).Await(ctx)
-		if err != nil {
-			return err
+	if put.Delay > 0 && who.Role == entropy.RoleJob && key != "" {
+		r := claims.Request{Name: claims.Timer + key, Exact: made.IsZero()}
+		if r.Work, _ = claims.Hash(to, put.Body); r.Exact { // the body is valid
+			r.Name = claims.Timer + string(operation.DerivedID("timer", string(to), key))
 		}
-		key = strings.TrimPrefix(v.([]claims.Named)[0].Name, claims.Timer)
+		names, err := s.claim(ctx, &claims.Claim{Requests: []claims.Request{r}})
+		if err != nil {
+			return timer, err
+		}
+		if timer = names[0]; !r.Exact {
+			key = strings.TrimPrefix(timer.Name, claims.Timer)
+		}
 	}
 	if made = childkey.Generated(key); time.Since(made).Abs() < keySkew/2 {
 		put.KeySince = made.Add(-keySkew)
@@ -131,7 +144,7 @@ func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.J
 	if key != "" {
 		put.Key = string(operation.DerivedID("mail", rights.Scope(who), key))
 	}
-	return nil
+	return timer, nil
 }
 
 // Send implements entropy.ActorService.
@@ -148,7 +161,8 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if who.Role == entropy.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
-	if err := s.setKey(ctx, &put, to, m.Key); err != nil {
+	timer, err := s.setKey(ctx, &put, to, m.Key)
+	if err != nil {
 		return entropy.Sent{}, err
 	}
 	v, err := s.put(ctx, to, put)
@@ -159,18 +173,27 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if !ok {
 		return entropy.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
 	}
-	if put.Delay > 0 && put.From != "" { // like a child, an actor's timer is identified by its key alone
+	if timer.Inherited { // its body may vary between attempts
 		return entropy.Sent{Number: repeated.Number}, nil
 	}
-	first, err := s.mailAt(ctx, to, []uint64{repeated.Version})
-	if err == nil && !sameJSON(first[0].Body, body) {
-		which := "a delayed message"
-		if repeated.Number > 0 {
-			which = fmt.Sprint("message ", repeated.Number)
-		}
-		err = entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for %s of job %s, which has another body", m.Key, which, to)
+	if err = s.checkRepeat(ctx, to, repeated, m.Key, body); err != nil && timer.Name != "" {
+		_, failed := s.claim(ctx, &claims.Claim{Refused: []string{timer.Name}}) // so that the next attempt is refused too
+		err = cmp.Or(failed, err)
 	}
 	return entropy.Sent{Number: repeated.Number}, err
+}
+
+// checkRepeat returns an error if a key was first used for another body.
+func (s *Service) checkRepeat(ctx context.Context, to entropy.JobID, r job.Repeated, key string, body json.RawMessage) error {
+	first, err := s.mailAt(ctx, to, []uint64{r.Version})
+	if err != nil || sameJSON(first[0].Body, body) {
+		return err
+	}
+	which := "a delayed message"
+	if r.Number > 0 {
+		which = fmt.Sprint("message ", r.Number)
+	}
+	return entropy.Errorf(entropy.CodeConflict, "the key %.80q was already used for %s of job %s, which has another body", key, which, to)
 }
 
 // put charges a message and stores it. A repeat needs no space.
