@@ -3,9 +3,11 @@ package redact
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // This file decides what an event of the journal reveals. Every path out of the control plane
@@ -28,7 +30,7 @@ type exportRule struct {
 // exports are the rules by kind. The environment of a job may hold secrets, and the
 // hash of a spec would tell a guess of them from a miss.
 var exports = map[string]exportRule{
-	entropy.KindJob:      {drop: []string{"spec_hash", "mail.body", "mail.key", "actor.claims", "actor.checksum"}, mask: []string{"spec.env"}},
+	entropy.KindJob:      {drop: []string{"spec_hash", "mail.body", "mail.key", "mail.key_sum", "actor.claims", "actor.checksum"}, mask: []string{"spec.env"}},
 	entropy.KindArray:    {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
 	entropy.KindSchedule: {mask: []string{"spec.job.env"}, requests: true},
 	entropy.KindWorker:   {drop: []string{"registration.key_hash", "registration.nonce"}},
@@ -62,6 +64,9 @@ func Attrs(e *entropy.Event) json.RawMessage {
 		return Withheld("there is no rule for events of this kind", len(e.Attrs))
 	}
 	attrs := e.Attrs
+	if kind == entropy.KindJob && !rule.touches(attrs) { // most events
+		return attrs
+	}
 	if rule.keep != nil {
 		attrs = KeepOnly(attrs, rule.keep)
 	}
@@ -80,6 +85,14 @@ func Attrs(e *entropy.Event) json.RawMessage {
 		attrs = edit(attrs, "letter.raw", encodedMessage)
 	}
 	return attrs
+}
+
+// touches reports whether a path of drop or mask may begin at a member of attrs.
+func (r *exportRule) touches(attrs json.RawMessage) bool {
+	return !skim.Object(attrs, func(name, _ []byte) bool {
+		begins := func(path string) bool { return len(path) >= len(name) && path[:len(name)] == string(name) }
+		return !slices.ContainsFunc(r.drop, begins) && !slices.ContainsFunc(r.mask, begins)
+	})
 }
 
 // Reader is a caller of the API who reads events.

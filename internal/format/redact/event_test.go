@@ -33,7 +33,7 @@ var attrsOf = map[string][]any{
 
 // suspicious are the names of fields that sound like a secret, or like something
 // made of one.
-var suspicious = regexp.MustCompile(`(^|_)(hash|secret|key|nonce|env|password|pass|credential|private|pem|seed)(_|$)`)
+var suspicious = regexp.MustCompile(`(^|_)(hash|checksum|secret|key|nonce|env|password|pass|credential|private|pem|seed)(_|$)`)
 
 // harmless sound like a secret and are none.
 var harmless = map[string]string{
@@ -43,7 +43,7 @@ var harmless = map[string]string{
 }
 
 // canary is what no published event may hold.
-const canary = "CANARY-7f3a"
+const canary = "1357924680"
 
 // fill sets everything that can be set below v, with the canary in whatever has a
 // suspicious name or lies below it.
@@ -61,6 +61,9 @@ func fill(v reflect.Value, secret bool, depth int) {
 		fill(v.Elem(), secret, depth+1)
 	case reflect.String:
 		v.SetString(word)
+	case reflect.Uint32, reflect.Uint64:
+		n, _ := strconv.ParseUint(word, 10, 32)
+		v.SetUint(n)
 	case reflect.Slice:
 		if v.Type() == reflect.TypeFor[json.RawMessage]() {
 			v.SetBytes([]byte(strconv.Quote(word)))
