@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -41,13 +42,43 @@ type call struct {
 	repeatable   bool          // the server recognizes a repeat: the transport may repeat it on a stale connection
 }
 
+// encodedBody is the body of a call that is valid JSON already.
+type encodedBody []byte
+
+// encodedList completes the start of an object with a list of items.
+func encodedList(start string, items []json.RawMessage) encodedBody {
+	b := bytes.NewBufferString(start + "[")
+	for i, item := range items {
+		if i > 0 {
+			b.WriteByte(',')
+		}
+		b.Write(item)
+	}
+	return append(b.Bytes(), "]}"...)
+}
+
+func (q *call) encode() ([]byte, error) {
+	if b, ok := q.body.(encodedBody); ok {
+		return b, nil
+	}
+	return json.Marshal(q.body)
+}
+
+func (q *call) decode(b []byte) error {
+	switch q.out.(type) {
+	case *ClaimReply, *CompletionReplies:
+		return fastjson.Unmarshal(b, q.out)
+	}
+	return json.Unmarshal(b, q.out)
+}
+
 // callOnce makes one request and decodes its answer. It sends once, except that the
 // transport may repeat a repeatable one when a kept connection turns out closed.
 func (c *Client) callOnce(ctx context.Context, q call) error {
 	var body io.Reader
 	limit := c.conf.RequestTimeout + q.wait
 	if q.body != nil {
-		b, err := json.Marshal(q.body)
+		b, err := q.encode()
 		if err != nil {
 			return Errorf(CodeInvalid, "cannot encode the request as JSON: %v", err)
 		}
@@ -76,7 +107,7 @@ func (c *Client) callOnce(ctx context.Context, q call) error {
 	}
 	b, err := readReply(resp)
 	if err == nil {
-		err = json.Unmarshal(b, q.out)
+		err = q.decode(b)
 	}
 	return c.readError(req, err, q.mutates)
 }

@@ -43,7 +43,7 @@ func (c *Client) submit(ctx context.Context, subs []Submission, query url.Values
 	for _, part := range parts {
 		var reply SubmitResults
 		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", query: query, header: c.parentHeader(ctx),
-			body: map[string]any{"jobs": part}, out: &reply, mutates: query == nil, repeatable: true})
+			body: encodedList(`{"jobs":`, part), out: &reply, mutates: query == nil, repeatable: true})
 		if err == nil && len(reply.Results) != len(part) {
 			err = c.miscount(len(part), len(reply.Results))
 		}

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // worker makes one call of the worker protocol. Every such call may be repeated:
@@ -77,7 +79,7 @@ func (c *Client) Directives(ctx context.Context, q DirectivesRequest) (Directive
 func (c *Client) Complete(ctx context.Context, r CompleteRequest) ([]CompletionReply, error) {
 	items := make([]json.RawMessage, len(r.Items))
 	for i := range r.Items {
-		b, err := json.Marshal(&r.Items[i])
+		b, err := fastjson.Append(make([]byte, 0, 384), &r.Items[i])
 		if err != nil {
 			return nil, Errorf(CodeInvalid, "completion of %s: %v", r.Items[i].AssignmentID, err)
 		}
@@ -86,10 +88,7 @@ func (c *Client) Complete(ctx context.Context, r CompleteRequest) ([]CompletionR
 	replies := make([]CompletionReply, 0, len(items))
 	for _, part := range splitBodies(items) {
 		var reply CompletionReplies
-		body := struct {
-			Incarnation uint64            `json:"incarnation"`
-			Items       []json.RawMessage `json:"items"`
-		}{r.Incarnation, part}
+		body := encodedList(`{"incarnation":`+strconv.FormatUint(r.Incarnation, 10)+`,"items":`, part)
 		err := c.worker(ctx, "complete", body, &reply, 0)
 		if err == nil && len(reply.Results) != len(part) {
 			err = c.miscount(len(part), len(reply.Results))

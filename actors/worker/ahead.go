@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -151,7 +152,7 @@ func (s *slots) succeed(now time.Time) (next []entropy.Assignment, ended []entro
 	a, n := &s.ahead, s.successors()
 	for i := range n {
 		next = append(next, a.waiting[i].Assignment)
-		s.held[next[i].AssignmentID] = newHolding(&next[i])
+		s.held[next[i].AssignmentID] = newHolding(&next[i], boottime.Now())
 	}
 	ended = slices.Clone(a.vacated[len(a.vacated)-n:])
 	a.vacated = a.vacated[:len(a.vacated)-n]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
@@ -43,7 +44,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 	s.recalls.mu.Lock()
 	defer s.recalls.mu.Unlock()
 	s.recalls.newest = seq
-	space, room := s.n.hasSpace(), s.n.slots.roomForGrants()
+	space, room, now := s.n.hasSpace(), s.n.slots.roomForGrants(), boottime.Now()
 	fetching, cancel := context.WithTimeout(s.ctx, time.Second) // the inputs are small and cached
 	defer cancel()
 	items := map[executor][]grantqueue.Item[supervisor.StartItem]{}
@@ -61,7 +62,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 		if items[ex] == nil {
 			items[ex] = make([]grantqueue.Item[supervisor.StartItem], 0, len(as)-i)
 		}
-		s.n.slots.openGrant(a, ex, startBy)
+		s.n.slots.openGrant(a, ex, now, startBy)
 		items[ex] = append(items[ex], grantqueue.Item[supervisor.StartItem]{ID: a.AssignmentID, JobID: a.JobID, StartBy: startBy,
 			Grant: entropy.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
 	}

@@ -50,8 +50,8 @@ type holding struct {
 	repeated   bool                // it was suspended: a repeated ACK does not renew its lease
 }
 
-func newHolding(a *entropy.Assignment) *holding {
-	return &holding{job: a.JobID, ttl: a.TTL.D(), actor: a.Spec.Actor, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
+func newHolding(a *entropy.Assignment, now time.Duration) *holding {
+	return &holding{job: a.JobID, ttl: a.TTL.D(), actor: a.Spec.Actor, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, now)}
 }
 
 // maxHad bounds slots.had.
@@ -99,7 +99,7 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 		if a.Revoked || s.held[a.AssignmentID] != nil {
 			continue
 		}
-		h := newHolding(&a)
+		h := newHolding(&a, boottime.Now())
 		if s.gpusFree(a.GPUs) && !s.crowded(&a, 1) {
 			fresh, h.gpus = append(fresh, a), a.GPUs
 		} else {

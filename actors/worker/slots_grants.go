@@ -53,8 +53,8 @@ func (s *slots) crowded(a *entropy.Assignment, more int) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(s.held)), func(h *holding) bool { return h.startBy != 0 })
 }
 
-func (s *slots) openGrant(a *entropy.Assignment, ex executor, startBy time.Duration) {
-	h := newHolding(a)
+func (s *slots) openGrant(a *entropy.Assignment, ex executor, now, startBy time.Duration) {
+	h := newHolding(a, now)
 	h.ex, h.startBy, h.acked, h.settled, h.simple = ex, startBy, true, true, false
 	s.mu.Lock()
 	defer s.mu.Unlock()

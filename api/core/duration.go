@@ -33,6 +33,10 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 		*d = Duration(seconds * float64(time.Second))
 		return nil
 	}
+	if v, err := time.ParseDuration(string(b[1:max(1, len(b)-1)])); err == nil && b[len(b)-1] == '"' {
+		*d = Duration(v)
+		return nil
+	}
 	var s string
 	if err := json.Unmarshal(b, &s); err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/api/internal/encode"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // Event is the one envelope every fact is written in. The same bytes are
@@ -114,4 +114,4 @@ func (e *Event) Encode() ([]byte, error) {
 	return appendEvent(make([]byte, 0, 256+len(e.Attrs)), e)
 }
 
-var appendEvent = encode.Appender[Event]()
+var appendEvent = fastjson.Appender[Event]()

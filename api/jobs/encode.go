@@ -1,10 +1,10 @@
 package jobs
 
-import "github.com/entropy-fabric/entropy/api/internal/encode"
+import "github.com/entropy-fabric/entropy/internal/format/fastjson"
 
 // The encoders of the structs that are journaled for every job.
 var (
-	encodeAttrs  = encode.For[JobAttrs]()
-	encodeSpec   = encode.For[JobSpec]()
-	encodeRecord = encode.For[jobRecord]()
+	encodeAttrs  = fastjson.For[JobAttrs]()
+	encodeSpec   = fastjson.For[JobSpec]()
+	encodeRecord = fastjson.For[jobRecord]()
 )

@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // proves P-2 (one form of what is journaled): the journal's encoder writes what
@@ -18,6 +20,39 @@ func TestEncodesAsEncodingJSON(t *testing.T) {
 		sameAsJSON(t, r, encodeAttrs)
 		sameAsJSON(t, r, encodeSpec)
 		sameAsJSON(t, r, encodeRecord)
+		sameAsJSON(t, r, fastjson.For[[]Assignment]())
+		sameAsJSON(t, r, fastjson.For[[]Completion]())
+	}
+}
+
+// The messages between worker and control plane decode as with encoding/json, also when damaged.
+func TestDecodesAsEncodingJSON(t *testing.T) {
+	for seed := range uint64(300) {
+		r := &filler{rand.New(rand.NewPCG(seed, 9)), float64(1+seed%4) / 4}
+		decodesAsJSON[Assignment](t, r)
+		decodesAsJSON[Completion](t, r)
+		decodesAsJSON[[]CompletionReply](t, r)
+	}
+}
+
+func decodesAsJSON[T any](t *testing.T, r *filler) {
+	t.Helper()
+	v := new(T)
+	r.fill(reflect.ValueOf(v).Elem())
+	whole, err := json.Marshal(v)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pieces := []string{"", " ", ",", "0", "-", ".5", "e1", `"`, `\`, "null", "{", "}", "[", "]", "\xff", "\n", `"job_id":"again",`}
+	for text, round := whole, 0; round < 30; round++ {
+		var got, want T
+		gotErr, wantErr := fastjson.Unmarshal(text, &got), json.Unmarshal(text, &want)
+		if !reflect.DeepEqual(gotErr, wantErr) || !reflect.DeepEqual(got, want) {
+			t.Fatalf("%s\ngot  %+v, %v\nwant %+v, %v", text, got, gotErr, want, wantErr)
+		}
+		from := r.IntN(len(whole))
+		to := min(len(whole), from+[]int{0, 0, 1, 3, len(whole)}[r.IntN(5)])
+		text = slices.Concat(whole[:from], []byte(pieces[r.IntN(len(pieces))]), whole[to:])
 	}
 }
 

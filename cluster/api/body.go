@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
@@ -132,7 +133,11 @@ func bodyError(err error, limit int64) error {
 func decodeJSON(b []byte, v any) error {
 	err := strictjson.Scan(b, v, false)
 	if err == nil {
-		err = json.Unmarshal(b, v)
+		unmarshal := json.Unmarshal
+		if _, ok := v.(*entropy.CompleteRequest); ok {
+			unmarshal = fastjson.Unmarshal
+		}
+		err = unmarshal(b, v)
 		if err == nil {
 			return nil
 		}

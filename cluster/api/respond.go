@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // statusError is an [entropy.Error] with another HTTP status than its code's.
@@ -49,7 +50,7 @@ var (
 func answer(w *response, status int, v any) error {
 	buf := getBuffer()
 	defer putBuffer(buf)
-	if err := json.NewEncoder(buf).Encode(v); err != nil {
+	if err := encodeAnswer(buf, v); err != nil {
 		return err
 	}
 	w.Header()["Content-Type"] = contentJSON
@@ -57,6 +58,20 @@ func answer(w *response, status int, v any) error {
 	w.WriteHeader(status)
 	w.Write(buf.Bytes()) // an error means that the client is gone
 	return nil
+}
+
+func encodeAnswer(buf *bytes.Buffer, v any) (err error) {
+	b := buf.AvailableBuffer()
+	switch v := v.(type) {
+	case entropy.ClaimReply:
+		b, err = fastjson.Append(b, &v)
+	case entropy.CompletionReplies:
+		b, err = fastjson.Append(b, &v)
+	default:
+		return json.NewEncoder(buf).Encode(v)
+	}
+	buf.Write(append(b, '\n'))
+	return err
 }
 
 // result answers with the result of a call, or returns its error.

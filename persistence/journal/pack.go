@@ -194,7 +194,8 @@ func packTime(out *[]byte, s []byte) int {
 		return 0
 	}
 	ms := t.UnixMilli()
-	if ms < 0 || ms >= 1<<48 || string(appendTime(make([]byte, 0, 40), ms)) != string(s[:n]) {
+	// Parse also accepts an hour of one digit, a decimal comma and trailing zeros, which unpacking would change.
+	if canonical := s[13] == ':' && (n == 20 || s[19] == '.' && s[n-2] != '0'); !canonical || ms < 0 || ms >= 1<<48 {
 		return 0
 	}
 	var b [8]byte

@@ -23,7 +23,7 @@ func unpacked(t testing.TB, b []byte) string {
 // proves P-2: whatever is packed comes back byte for byte, and whatever is unpacked ends.
 func FuzzPack(f *testing.F) {
 	for _, s := range append(phrases1[:], "", "0123456789abcdef", "2026-12-24T20:12:12Z", "2026-12-24T20:12:12.1Z", "2026-12-24T20:12:12.120Z", "2026-13-24T20:12:12.123Z", "1969-12-31T23:59:59.999Z",
-		"2026-12-24T20:12:12.123456Z", "01a2a9ae-c202-700b-b744-f73598afa2ca", "01a2a9ae-c202-700b-b744+f73598afa2ca", "01a2a9ae-c202-700b-b744-f73598afa2cA", strings.Repeat("a", 600), "\x00\x01µ\xff") {
+		"2026-12-24T20:12:12.123456Z", "2026-12-24T2:12:12.12Z", "2026-12-24T20:12:12,12Z", "01a2a9ae-c202-700b-b744-f73598afa2ca", "01a2a9ae-c202-700b-b744+f73598afa2ca", "01a2a9ae-c202-700b-b744-f73598afa2cA", strings.Repeat("a", 600), "\x00\x01µ\xff") {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, s []byte) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
 
@@ -250,7 +251,7 @@ func readClaim(ctx context.Context, c *conn, table string, w entropy.WorkerID) (
 
 func (t *tx) storeClaims() error {
 	for id, c := range t.fresh {
-		items, err := json.Marshal(c.Items)
+		items, err := fastjson.Append(make([]byte, 0, 128*len(c.Items)), &c.Items)
 		if err != nil {
 			return err
 		}

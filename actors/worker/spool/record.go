@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // Start says that an assignment began.
@@ -112,16 +113,17 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // appendRecord appends the frame of r to b.
 func appendRecord(b []byte, r *record) ([]byte, error) {
-	body, err := json.Marshal(r)
+	all, err := fastjson.Append(append(b, make([]byte, frameSize)...), r)
 	if err != nil {
 		return b, fmt.Errorf("encode spool record: %w", err)
 	}
+	frame, body := all[len(b):], all[len(b)+frameSize:]
 	if len(body) > maxRecord {
 		return b, fmt.Errorf("spool record has %d bytes, at most %d are allowed", len(body), maxRecord)
 	}
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(body)))
-	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(body, castagnoli))
-	return append(b, body...), nil
+	binary.LittleEndian.PutUint32(frame, uint32(len(body)))
+	binary.LittleEndian.PutUint32(frame[4:], crc32.Checksum(body, castagnoli))
+	return all, nil
 }
 
 // readRecord decodes the first record of b and returns its size in b. An error

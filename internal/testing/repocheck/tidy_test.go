@@ -62,8 +62,11 @@ var wiring = []string{"fabric", "cmd", "examples"}
 // aboveLayers are the directories below internal that may import the strangers.
 var aboveLayers = []string{"internal/connect", "internal/failover", "internal/testing"}
 
-// belowRoot is the one internal package that the root imports.
-const belowRoot = "internal/retry"
+// The internal packages that the root and api import.
+const (
+	belowRoot = "internal/retry"
+	belowAPI  = "internal/format/fastjson"
+)
 
 // apiPackages are the packages below api. Each imports only those before it.
 var apiPackages = []string{"core", "jobs", "actions", "auth", "schedules", "analysis", "service"}
@@ -205,8 +208,8 @@ func (y *tidy) checkImport(s *source, imp *ast.ImportSpec, p string) {
 	targetTop, _, _ := strings.Cut(target, "/")
 	if !s.test {
 		switch {
-		case (s.dir == "." || top == "api") && (external || own && targetTop != "api" && (s.dir != "." || target != belowRoot)):
-			y.report(imp.Pos(), "the root and api import only api and the standard library (the root also %s), not %s", belowRoot, p)
+		case (s.dir == "." || top == "api" || s.dir == belowAPI) && (external || own && targetTop != "api" && target != belowAPI && (s.dir != "." || target != belowRoot)):
+			y.report(imp.Pos(), "the root and api import only api and the standard library (and %s; the root also %s), not %s", belowAPI, belowRoot, p)
 		case own && top == "api" && slices.Index(apiPackages, path.Base(target)) > slices.Index(apiPackages, path.Base(s.dir)):
 			y.report(imp.Pos(), "a package below api imports only those before it in %v", apiPackages)
 		case own && targetTop == "api" && top != "api" && s.dir != "." && s.dir != belowRoot:

@@ -1,8 +1,4 @@
-// Package encode encodes the structs that are journaled, as encoding/json does, byte
-// for byte. Every job passes here six times in its life, most of the fields are
-// empty each time, and encoding/json spends its time finding that out. Here the
-// fields of a type are looked up once. What is rare is left to encoding/json.
-package encode
+package fastjson
 
 import (
 	"encoding"
@@ -39,6 +35,13 @@ func Appender[T any]() func(b []byte, v *T) ([]byte, error) {
 func For[T any]() func(v *T) ([]byte, error) {
 	write := sync.OnceValue(func() writer { return writerOf(reflect.TypeFor[T]()) }) // most commands encode nothing
 	return func(v *T) ([]byte, error) { return write()(make([]byte, 0, 256), unsafe.Pointer(v)) }
+}
+
+var writers sync.Map // by reflect.Type
+
+// Append appends the JSON of *v to b.
+func Append[T any](b []byte, v *T) ([]byte, error) {
+	return cached(&writers, reflect.TypeFor[T](), writerOf)(b, unsafe.Pointer(v))
 }
 
 var (
@@ -78,6 +81,10 @@ func writerOf(t reflect.Type) writer {
 		return func(b []byte, p unsafe.Pointer) ([]byte, error) { return strconv.AppendInt(b, *(*int64)(p), 10), nil }
 	case reflect.Uint64:
 		return func(b []byte, p unsafe.Pointer) ([]byte, error) { return strconv.AppendUint(b, *(*uint64)(p), 10), nil }
+	case reflect.Uint32:
+		return func(b []byte, p unsafe.Pointer) ([]byte, error) {
+			return strconv.AppendUint(b, uint64(*(*uint32)(p)), 10), nil
+		}
 	case reflect.Bool:
 		return func(b []byte, p unsafe.Pointer) ([]byte, error) { return strconv.AppendBool(b, *(*bool)(p)), nil }
 	case reflect.Pointer:
@@ -157,17 +164,14 @@ func sliceWriter(write writer, size uintptr) writer {
 // structWriter writes the fields of a struct. One that encoding/json treats in a
 // way that is not known here is left to it as a whole.
 func structWriter(t reflect.Type, trustRaw bool) writer {
-	fields := make([]field, 0, t.NumField())
-	for f := range t.Fields() {
-		tag := f.Tag.Get("json")
-		if tag == "-" {
-			continue
-		}
-		name, options, _ := strings.Cut(tag, ",")
-		if f.Anonymous || !f.IsExported() || name == "" || !known(f.Type, options) {
-			return foreign(t)
-		}
-		fields = append(fields, field{name: `"` + name + `":`, offset: f.Offset, omit: omitter(f.Type, options), write: writerOf(f.Type),
+	members, ok := membersOf(t)
+	if !ok {
+		return foreign(t)
+	}
+	fields := make([]field, 0, len(members))
+	for _, f := range members {
+		options := f.options
+		fields = append(fields, field{name: f.key, offset: f.Offset, omit: omitter(f.Type, options), write: writerOf(f.Type),
 			word: emptyWord(f.Type, options)})
 		if trustRaw && f.Type == reflect.TypeFor[json.RawMessage]() && options == "omitempty" {
 			fields[len(fields)-1].write = func(b []byte, p unsafe.Pointer) ([]byte, error) { return append(b, *(*[]byte)(p)...), nil }
@@ -191,18 +195,6 @@ func structWriter(t reflect.Type, trustRaw bool) writer {
 		}
 		return append(b, '}'), nil
 	}
-}
-
-// known reports whether the options of a field's tag are understood here.
-func known(t reflect.Type, options string) bool {
-	switch options {
-	case "", "omitempty":
-		return true
-	case "omitzero":
-		_, own := reflect.PointerTo(t).MethodByName("IsZero")
-		return !own
-	}
-	return false
 }
 
 // emptyWord returns the value of field.word.
