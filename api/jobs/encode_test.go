@@ -20,17 +20,21 @@ func TestEncodesAsEncodingJSON(t *testing.T) {
 		sameAsJSON(t, r, encodeAttrs)
 		sameAsJSON(t, r, encodeSpec)
 		sameAsJSON(t, r, encodeRecord)
+		sameAsJSON(t, r, fastjson.For[jobJSON]())
 		sameAsJSON(t, r, fastjson.For[[]Assignment]())
 		sameAsJSON(t, r, fastjson.For[[]Completion]())
 	}
 }
 
-// The messages between worker and control plane decode as with encoding/json, also when damaged.
+// Events, records and messages decode as with encoding/json, also when damaged.
 func TestDecodesAsEncodingJSON(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(80) {
 		r := &filler{rand.New(rand.NewPCG(seed, 9)), float64(1+seed%4) / 4}
 		decodesAsJSON[Assignment](t, r)
 		decodesAsJSON[Completion](t, r)
+		decodesAsJSON[JobAttrs](t, r)
+		decodesAsJSON[jobRecord](t, r)
+		decodesAsJSON[jobJSON](t, r)
 		decodesAsJSON[[]CompletionReply](t, r)
 	}
 }

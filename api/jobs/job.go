@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // JobSpec is what a caller asks for. It never changes once submitted.
@@ -436,14 +437,14 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 	if a := j.shown(); a != nil {
 		v.AssignmentID, v.WorkerID = plain.Nullable(a.AssignmentID), plain.Nullable(a.WorkerID)
 	}
-	return json.Marshal(v)
+	return fastjson.Append(make([]byte, 0, 1024), &v)
 }
 
 // UnmarshalJSON reads the flat object of the API. What that object does not
 // carry (the lease, the bookkeeping of losses) stays zero.
 func (j *Job) UnmarshalJSON(b []byte) error {
 	var v jobJSON
-	if err := json.Unmarshal(b, &v); err != nil {
+	if err := fastjson.Unmarshal(b, &v); err != nil {
 		return err
 	}
 	*j = Job{
@@ -480,8 +481,8 @@ func (j *Job) EncodeSpec() ([]byte, error) { return encodeSpec(&j.Spec) }
 // DecodeJob rebuilds a job from what EncodeRecord and EncodeSpec returned.
 func DecodeJob(record, spec []byte) (*Job, error) {
 	j := new(Job)
-	if err := json.Unmarshal(record, (*jobRecord)(j)); err != nil {
+	if err := fastjson.Unmarshal(record, (*jobRecord)(j)); err != nil {
 		return nil, err
 	}
-	return j, json.Unmarshal(spec, &j.Spec)
+	return j, fastjson.Unmarshal(spec, &j.Spec)
 }

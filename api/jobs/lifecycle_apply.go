@@ -1,13 +1,13 @@
 package jobs
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
 
 // JobSchema is the schema number of the job events written now.
@@ -30,7 +30,7 @@ func DecodeJobEvent(e core.Event) (JobEvent, error) {
 			WithHint("use the release that wrote it, or a newer one")
 	}
 	d := JobEvent{Type: e.Type, TS: e.TS}
-	if err := json.Unmarshal(e.Attrs, &d.Attrs); err != nil {
+	if err := fastjson.Unmarshal(e.Attrs, &d.Attrs); err != nil {
 		return JobEvent{}, fmt.Errorf("decode %s: %w", e.Type, err)
 	}
 	return d, nil

@@ -52,6 +52,9 @@ func readerOf(t reflect.Type) reader {
 
 // readForeign finds the end of a value, and leaves the value to encoding/json.
 func readForeign(b []byte, v reflect.Value) ([]byte, bool) {
+	if rest, null := bytes.CutPrefix(b, []byte("null")); null && v.Kind() == reflect.Pointer {
+		return rest, true
+	}
 	end, depth, quoted := 0, 0, false
 	for ; end < len(b); end++ {
 		switch c := b[end]; {
