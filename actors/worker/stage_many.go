@@ -17,6 +17,12 @@ const (
 	fewArtifacts = 8
 )
 
+// Small archives let reading, sending, writing and flushing overlap.
+const (
+	filesPerArchive = 256
+	archivesAtOnce  = 3
+)
+
 // stageMany sends small artifacts of a result together, and returns those that are
 // to be sent one by one, which also tells what is wrong with them.
 func (s *session) stageMany(r *result, small []int) (rest []int) {
@@ -37,7 +43,7 @@ func (s *session) stageMany(r *result, small []int) (rest []int) {
 			}
 			unsent <- packed
 		}()
-		if calls++; calls == 2 { // one archive travels while the other is stored
+		if calls++; calls == archivesAtOnce {
 			rest, calls = append(rest, <-unsent...), calls-1
 		}
 	}
@@ -69,13 +75,13 @@ func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []str
 func pack(r *result, small []int) (archive []byte, packed, left []int) {
 	var buf bytes.Buffer
 	size := int64(0)
-	for _, i := range small {
+	for _, i := range small[:min(len(small), filesPerArchive)] {
 		size += r.exit.Completion.Artifacts[i].Size + 1024 // with its header and padding
 	}
 	buf.Grow(int(min(size, entropy.MaxRequest*5/8)))
 	w := tar.NewWriter(&buf)
 	for _, i := range small {
-		if len(packed) == entropy.MaxBatch || buf.Len() > entropy.MaxRequest/2 {
+		if len(packed) == filesPerArchive || buf.Len() > entropy.MaxRequest/2 {
 			break
 		}
 		a := &r.exit.Completion.Artifacts[i]

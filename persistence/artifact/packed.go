@@ -36,7 +36,7 @@ type packed struct {
 
 	mu     sync.Mutex
 	db     *sql.DB // nil until there is something to do with it
-	absent bool    // there is no file: most stores have none on their first day
+	absent bool    // there is no file, as in a store of an earlier release
 }
 
 // open returns the database, or nil when there is none and none is to be made.

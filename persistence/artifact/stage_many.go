@@ -28,8 +28,8 @@ func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (m
 		return nil, s.fault("stage artifacts", err)
 	}
 	defer s.release(a, st)
-	st.publishing.Lock() // against a discard, and a repeat of this call
-	defer st.publishing.Unlock()
+	st.publishing.RLock() // against a discard
+	defer st.publishing.RUnlock()
 	if !st.addFiles(0) {
 		return nil, discarded(a)
 	}
@@ -40,11 +40,18 @@ func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (m
 	}
 	defer os.RemoveAll(temp)
 	files, missing := s.writeAll(st, temp, dir, contents)
-	for i, err := range flush.Files(files) {
+	flushed := flush.Files(files)
+	st.moving.Lock()
+	defer st.moving.Unlock()
+	for i, err := range flushed {
 		sum := filepath.Base(files[i].Name())
-		if errors.Join(err, files[i].Close()) != nil || s.disk.rename(files[i].Name(), dir+"/"+sum) != nil {
-			st.free(int64(len(contents[sum])))
-			st.addFiles(-1)
+		repeat := exists(dir + "/" + sum)
+		if errors.Join(err, files[i].Close()) == nil && !repeat && s.disk.rename(files[i].Name(), dir+"/"+sum) == nil {
+			continue
+		}
+		st.free(int64(len(contents[sum])))
+		st.addFiles(-1)
+		if !repeat {
 			missing = append(missing, sum)
 		}
 	}

@@ -10,12 +10,13 @@ import (
 )
 
 // staging is what one assignment has staged. There is one per assignment at a
-// time. Locks are taken in the order publishing, Store.mu, mu, staged.mu.
+// time. Locks are taken in the order publishing, moving, Store.mu, mu, staged.mu.
 type staging struct {
 	refs      int  // calls that hold it; guarded by Store.mu
 	published bool // it may be forgotten when no call holds it; guarded by Store.mu
 
-	publishing sync.Mutex // one Publish or Discard at a time
+	publishing sync.RWMutex // held by one Publish or Discard, or shared by calls of StageMany
+	moving     sync.Mutex   // held while StageMany renames, so that a repeated call counts no file twice
 
 	mu    sync.Mutex
 	gone  bool               // discarded: whoever still holds it stops

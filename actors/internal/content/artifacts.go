@@ -42,19 +42,19 @@ func (s *Service) ArchiveArtifacts(ctx context.Context, q entropy.ArtifactQuery)
 
 func (s *Service) archive(ctx context.Context, to io.Writer, list []entropy.Artifact, at time.Time) error {
 	buf := bufio.NewWriterSize(to, 256<<10)
-	w := tar.NewWriter(buf)
+	w, scratch := tar.NewWriter(buf), make([]byte, 64<<10)
 	for i := range list {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := s.archiveOne(w, &list[i], at); err != nil {
+		if err := s.archiveOne(w, &list[i], at, scratch); err != nil {
 			return fmt.Errorf("archive %s: %w", list[i].Name, err)
 		}
 	}
 	return errors.Join(w.Close(), buf.Flush())
 }
 
-func (s *Service) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time) error {
+func (s *Service) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time, scratch []byte) error {
 	content, size, err := s.cfg.Store.Open(a.SHA256)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && size != a.Size {
 		if err == nil {
@@ -71,7 +71,7 @@ func (s *Service) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time) e
 	if err := w.WriteHeader(h); err != nil {
 		return err
 	}
-	_, err = io.Copy(w, content)
+	_, err = io.CopyBuffer(w, io.LimitReader(content, size), scratch)
 	return err
 }
 

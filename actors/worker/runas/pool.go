@@ -44,6 +44,7 @@ type Pool struct {
 	next        int
 	known       int // up to which user, from next on, taken is complete
 	taken, lent map[int]bool
+	ahead       chan map[int]bool // receives the answer for the batch from known on; may be nil
 }
 
 // Range returns the first and the last user that can be lent here: those of systemd's, or
@@ -129,25 +130,33 @@ func (p *Pool) open() (err error) {
 		p.last = 0
 		return fmt.Errorf("record the user IDs in use: %w", err)
 	}
-	p.taken, p.lent = map[int]bool{}, map[int]bool{}
+	p.lent = map[int]bool{}
 	p.next = p.first + os.Getpid()%(p.last-p.first+1)
 	return nil
 }
 
-// look makes sure that it is known whose id is.
+// look makes taken complete for id. Near the end of a batch it asks for the next one in the
+// background, because the answer takes as long as many short jobs.
 func (p *Pool) look(id int) {
-	if id < p.known {
-		return
+	if id >= p.known {
+		if p.ahead == nil {
+			p.ask(id)
+		}
+		p.taken, p.ahead, p.known = <-p.ahead, nil, id+batch
 	}
-	ids := make([]int, 0, batch)
+	if id == p.known-batch/8 && p.known <= p.last {
+		p.ask(p.known)
+	}
+}
+
+// ask starts to look up the batch that begins with id.
+func (p *Pool) ask(id int) {
+	ids, answer := make([]int, 0, batch), make(chan map[int]bool, 1)
 	for ; id <= p.last && len(ids) < batch; id++ {
 		ids = append(ids, id)
-		delete(p.taken, id)
 	}
-	for id, taken := range p.Taken(ids) {
-		p.taken[id] = taken
-	}
-	p.known = id
+	p.ahead = answer
+	go func() { answer <- p.Taken(ids) }()
 }
 
 // Return takes a user back. None of its processes is left.

@@ -258,8 +258,8 @@ func (c *collector) digest(at *place, rel string, file File) (a entropy.Artifact
 		return a, changed, err
 	}
 	defer f.Close()
-	if c.buf == nil {
-		c.buf = make([]byte, 256<<10)
+	if size := int(min(fi.Size(), 256<<10)); len(c.buf) < size {
+		c.buf = make([]byte, max(size, 2*len(c.buf)))
 	}
 	h := sha256.New()
 	for a.Size < fi.Size() && c.ctx.Err() == nil {
