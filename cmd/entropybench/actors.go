@@ -78,8 +78,11 @@ func sleepers(ctx context.Context, b *bench) error {
 }
 
 func timeSleepers(ctx context.Context, c *entropy.Client, memory func() int) error {
-	const actors = 10_000
+	const actors, settle = 10_000, 30 * time.Second
 	if _, err := parent.Run(ctx, c, 0); err != nil { // until the worker is there
+		return err
+	}
+	if err := retry.Sleep(ctx, settle); err != nil {
 		return err
 	}
 	idle := memory()
@@ -91,7 +94,7 @@ func timeSleepers(ctx context.Context, c *entropy.Client, memory func() int) err
 		}
 	}
 	busy := memory()
-	if err := errors.Join(err, retry.Sleep(ctx, 30*time.Second)); err != nil {
+	if err := errors.Join(err, retry.Sleep(ctx, settle)); err != nil {
 		return err
 	}
 	fmt.Printf("%-52s %9d MiB (%d just after their start, %d without them), %d slots\n", "plane and worker, 10000 actors asleep for 30 s", memory(), busy, idle,

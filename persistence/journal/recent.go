@@ -3,6 +3,7 @@ package journal
 import (
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -14,6 +15,7 @@ type recent struct {
 	batches []recentBatch // without a gap, the oldest first
 	events  int
 	bytes   int
+	expiry  *time.Timer // calls drop; nil before the first batch
 }
 
 type recentBatch struct {
@@ -25,7 +27,8 @@ type recentBatch struct {
 // The bounds of what is held, but for the newest batch.
 const (
 	recentEvents = 1 << 14
-	recentBytes  = 16 << 20 // of attrs
+	recentBytes  = 16 << 20        // of attrs
+	recentFor    = 5 * time.Second // after the last event
 )
 
 // add takes the events of a batch that was committed.
@@ -47,6 +50,10 @@ func (r *recent) add(changes []entropy.Change) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.expiry == nil {
+		r.expiry = time.AfterFunc(recentFor, r.drop)
+	}
+	r.expiry.Reset(recentFor)
 	r.batches = append(r.batches, b)
 	r.events, r.bytes = r.events+len(b.events), r.bytes+b.bytes
 	drop := 0
@@ -59,6 +66,13 @@ func (r *recent) add(changes []entropy.Change) {
 		clear(r.batches[n:])
 		r.batches = r.batches[:n]
 	}
+}
+
+// drop frees the events of a burst. They are scattered over the heap, and pin three times their size.
+func (r *recent) drop() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.batches, r.events, r.bytes = nil, 0, 0
 }
 
 // after returns the events behind seq up to newest, at most limit. It reports false when
