@@ -61,7 +61,7 @@ func (w *endWatch) next(ctx context.Context) ([]*Job, error) {
 		return w.service.WaitAny(ctx, slices.Sorted(maps.Keys(w.open)), MaxWait/2)
 	}
 	page, err := w.actor.Ends(ctx, w.actor.Actor(), w.query)
-	if ErrorCode(err) == CodeNotFound { // an array, or an older control plane
+	if ErrorCode(err) == CodeNotFound { // no descendant, or an older control plane
 		w.actor = nil
 		return nil, nil
 	}

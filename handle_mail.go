@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 )
 
 // SendOption changes one message.
@@ -30,21 +29,25 @@ func (h *Handle) actors() (ActorService, error) {
 // Send stores body, as JSON, in the mailbox of the job, which must be an actor. It sits out a
 // restart of the control plane, and stores the message once.
 func (h *Handle) Send(ctx context.Context, body any, options ...SendOption) error {
-	_, err := h.send(ctx, body, options)
+	_, err := h.send(ctx, body, outgoing(options))
 	return err
 }
 
-func (h *Handle) send(ctx context.Context, body any, options []SendOption) (sent Sent, err error) {
+func outgoing(options []SendOption) Outgoing {
+	m := Outgoing{Key: NewID()}
+	for _, option := range options {
+		option(&m)
+	}
+	return m
+}
+
+func (h *Handle) send(ctx context.Context, body any, m Outgoing) (sent Sent, err error) {
 	s, err := h.actors()
 	if err != nil {
 		return sent, err
 	}
-	m := Outgoing{Key: NewID()}
 	if m.Body, err = json.Marshal(body); err != nil {
 		return sent, Errorf(CodeInvalid, "cannot encode the message as JSON: %v", err)
-	}
-	for _, option := range options {
-		option(&m)
 	}
 	err = repeat(ctx, repeatFor, false, func() (err error) {
 		sent, err = s.Send(ctx, h.id, m)
@@ -60,13 +63,11 @@ func (h *Handle) Ask(ctx context.Context, body, reply any, options ...SendOption
 	if _, limited := ctx.Deadline(); !limited {
 		return Errorf(CodeInvalid, "Ask needs a context with a deadline")
 	}
-	m := Outgoing{Key: NewID()}
-	for _, option := range options {
-		if option(&m); m.Delay > 0 {
-			return Errorf(CodeInvalid, "Ask cannot delay a message")
-		}
+	m := outgoing(options)
+	if m.Delay > 0 {
+		return Errorf(CodeInvalid, "Ask cannot delay a message")
 	}
-	sent, err := h.send(ctx, body, append(slices.Clip(options), func(o *Outgoing) { o.Key = m.Key }))
+	sent, err := h.send(ctx, body, m)
 	if err != nil {
 		return err
 	}

@@ -86,6 +86,8 @@ type Actor struct {
 	several several       // of a job on several hosts
 	mail    *mailIndex    // nil until it is needed
 	claims  *claims.Table // likewise
+	// delivered is the last message that the running attempt may have received; nil: unknown.
+	delivered *uint64
 
 	unsure bool // the state could not be read or its last change is unknown: stay, and look again
 }
@@ -108,7 +110,7 @@ func (a *Actor) Receive(c *es.Context) {
 		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
 			a.onCommand(c, m)
 		}
-	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, entropy.SaveState:
+	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, Save:
 		a.onMail(c, m)
 	case *claims.Claim:
 		a.onClaim(c, m)

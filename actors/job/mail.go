@@ -74,8 +74,15 @@ func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
 
 // followMail keeps the indexes that exist in line with a committed decision.
 func (a *Actor) followMail(events []entropy.JobEvent) {
-	for i := 0; i < len(events) && a.claims != nil; i++ {
-		a.claims.Apply(&events[i])
+	for i := range events {
+		if a.claims != nil {
+			a.claims.Apply(&events[i])
+		}
+		if events[i].Type == entropy.JobStarted && a.job.Spec.Actor {
+			a.delivered = new(uint64)
+		} else if events[i].Type == entropy.JobReattached {
+			a.delivered = nil
+		}
 	}
 	x := a.mail
 	if x == nil || x.version+uint64(len(events)) != a.job.Version {
@@ -119,7 +126,7 @@ func (a *Actor) loadMail(c *es.Context, message any) error {
 		if m.Key != "" {
 			err = a.extendMail(0, m.KeySince)
 		}
-	case entropy.SaveState:
+	case Save:
 		err = a.prepareClaims(c, m.AssignmentID)
 	}
 	return cmp.Or(err, a.extendMail(first, time.Time{}))
@@ -192,7 +199,7 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		cmd = m
 	case entropy.FinishMail:
 		cmd = a.informDone(m)
-	case entropy.SaveState:
+	case Save:
 		cmd = a.informSave(m)
 	}
 	// The command depends on the index, so it must not be decided again after a conflict.
@@ -236,6 +243,9 @@ func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 		}
 		if !entry.rejected {
 			found.Versions, size = append(found.Versions, entry.version), size+entry.bytes
+		}
+		if a.delivered != nil {
+			*a.delivered = max(*a.delivered, number)
 		}
 	}
 	return found, nil

@@ -48,7 +48,7 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 		c.Reply(nil, err)
 		return
 	}
-	names, cmd := a.claims.Claim(a.job, m)
+	names, cmd := a.claims.Claim(a.job, m, *cmp.Or(a.delivered, new(a.job.Mail().Last)))
 	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, _ *Outcome, err error) {
 		if err != nil {
 			a.claims = nil
@@ -57,9 +57,15 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 	}})
 }
 
-// informSave completes a save with what the indexes know. It comes with Spare set if children's ends are unread.
-func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
-	box := a.job.Mail()
+// Save asks to store an actor's state. The answer is an [*Outcome].
+type Save struct {
+	entropy.SaveState
+	UnreadEnds bool // a child's end will wake it at once
+}
+
+// informSave completes a save with what the indexes know.
+func (a *Actor) informSave(save Save) entropy.SaveState {
+	m, box := save.SaveState, a.job.Mail()
 	m.Through = max(cmp.Or(m.Through, a.job.ActorRecord().Through), box.Done)
 	for a.mail.messages[m.Through+1].rejected { // no attempt gets it, so it must not end a sleep
 		m.Through++
@@ -69,7 +75,7 @@ func (a *Actor) informSave(m entropy.SaveState) entropy.SaveState {
 		m.Done.Through--
 	}
 	m.Done = a.informDone(m.Done)
-	caughtUp := m.WakeAfter != nil && m.Through == box.Last && !m.Spare // nothing is left to replay
+	caughtUp := m.WakeAfter != nil && m.Through == box.Last && !save.UnreadEnds // nothing is left to replay
 	m.Spare = a.claims.Spare(m.AssignmentID, m.Through) && !caughtUp
 	return m
 }

@@ -32,7 +32,7 @@ type ChildClaim struct {
 	Work    string `json:"work,omitempty"`    // a hash of what was asked for
 	Name    string `json:"name"`              // says how the child is found, by its key or its ID
 	Message uint64 `json:"message,omitempty"` // ActorRecord.Handling at the request
-	Last    uint64 `json:"last,omitempty"`    // Mailbox.Last at the request
+	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
 }
 
 // ClaimChildren records claims before their children are created.

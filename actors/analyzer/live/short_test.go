@@ -88,6 +88,21 @@ func TestShortJobsAreObservedOnce(t *testing.T) {
 	}
 }
 
+// A sleeping actor is not late, however quickly the jobs of its name have ended so far.
+func TestASleepingActorIsNotMissed(t *testing.T) {
+	s := newShortJobs(t)
+	s.run(1, entropy.JobSlept)
+	for _, sleep := range []time.Duration{time.Second, time.Second, time.Hour} {
+		s.event(sleep, entropy.JobEligible, `{}`)
+		s.grant(time.Millisecond)
+		s.event(time.Millisecond, entropy.JobStarted, `{}`)
+		s.event(50*time.Millisecond, entropy.JobSlept, `{}`)
+	}
+	if found := s.found(analyzer.Missing); len(found) > 0 {
+		t.Errorf("found %+v", found)
+	}
+}
+
 func TestAShortJobThatHangsIsMissed(t *testing.T) {
 	for name, then := range map[string]func(*shortJobs){
 		"as the last": func(*shortJobs) {},

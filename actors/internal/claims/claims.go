@@ -45,8 +45,9 @@ type Named struct {
 
 // Table holds the open claims of one actor. It is a fold of the job's events.
 type Table struct {
-	all  map[string]*claim // by name
-	made int
+	all     map[string]*claim // by name
+	made    int
+	orphans int // closed with a rejected message, although its last attempt did not ask for them
 
 	attempt entropy.AssignmentID
 	held    map[string]*claim   // by the attempt's request
@@ -110,10 +111,13 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 
 // closeCausedBy closes the claims of a rejected message, which the next one must not inherit.
 // Those that the attempt has not reached are among them: an earlier one may have failed later.
-// Those that are older than the message are not.
+// Those that were made before the message was delivered are not.
 func (t *Table) closeCausedBy(message uint64) {
 	for _, c := range t.all {
 		if c.Last >= message && (!c.held || c.Message == message) {
+			if !c.held {
+				t.orphans++
+			}
 			t.note(entropy.ChildClaim{Name: c.Name})
 		}
 	}
@@ -141,8 +145,8 @@ func (t *Table) Spare(attempt entropy.AssignmentID, through uint64) bool {
 }
 
 // Claim answers the requests, and returns the command that records that. If the command fails,
-// the table must be rebuilt.
-func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren) {
+// the table must be rebuilt. Delivered is the last message that the attempt may have received.
+func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entropy.ClaimChildren) {
 	t.begin(m.Assignment)
 	cmd, names := entropy.ClaimChildren{AssignmentID: m.Assignment}, make([]Named, len(m.Requests))
 	record := func(c entropy.ChildClaim) {
@@ -167,10 +171,10 @@ func (t *Table) Claim(j *entropy.Job, m *Claim) ([]Named, entropy.ClaimChildren)
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling, Last: j.Mail().Last})
+			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling, Last: delivered})
 		}
 	}
-	cmd.Children, cmd.Unclaimed = len(t.all), len(t.all)-len(t.held)
+	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans
 	return names, cmd
 }
 

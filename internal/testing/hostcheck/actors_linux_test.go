@@ -63,6 +63,7 @@ func TestActorsKeepTheirHistory(t *testing.T) {
 type node struct {
 	Sum                      uint32 // of its history, in order
 	Depth, Open, Left, Steps int
+	Winner                   entropy.JobID // the first of its first children to end, unless it is the root
 }
 
 // effects are what a step does.
@@ -104,7 +105,13 @@ var nodes = job.Define[node, node]("node", job.Actor(), job.With(func(s *job.Spe
 // act carries out a step. Then it fails, saves, sleeps or just goes on, differently in each attempt.
 func (n *node) act(ctx context.Context, item string) error {
 	r, e := job.Current(ctx), n.step(item)
-	_, err := nodes.StartAll(ctx, r.Lab(), e.children)
+	calls, err := nodes.StartAll(ctx, r.Lab(), e.children)
+	if err == nil && item == "start" && n.Depth < 3 {
+		for first := range job.Each(ctx, r.Lab(), calls) {
+			n.Winner, err = calls[first.Index].ID(), first.Err
+			break
+		}
+	}
 	if e.timer && err == nil {
 		err = r.Self().Send(ctx, "timer", job.Delay(time.Millisecond))
 	}
@@ -181,6 +188,9 @@ func judgeActors(ctx context.Context) error {
 		var started []string
 		err := errors.Join(json.Unmarshal(j.Spec.Payload, &want), json.Unmarshal(j.Result, &got))
 		for _, item := range append([]string{"start"}, history[j.ID]...) {
+			if want.Winner == "" && want.Depth < 3 && parents[entropy.JobID(item)] == j.ID {
+				want.Winner = entropy.JobID(item)
+			}
 			for _, child := range want.step(item).children {
 				b, _ := json.Marshal(child)
 				started = append(started, string(b))

@@ -69,11 +69,19 @@ started yet. send prints its number.
 and the message stays in the mailbox. Inside an actor, $ENTROPY_PARENT_ID names its parent.
 See docs/jobs/actors.md.` + cli.RefsHelp
 
+// sendArguments accepts a -- before the message, which flag parsing does not reach.
+func sendArguments(c *cobra.Command, args []string) error {
+	if len(args) == 3 && args[1] == "--" {
+		return nil
+	}
+	return cli.Argument(2, 2, "a job and a message")(c, args)
+}
+
 func sendCommand(a *cli.App) *cobra.Command {
 	var m entropy.Outgoing
 	var ask bool
 	var timeout, delay time.Duration
-	c := &cobra.Command{Use: "send [--ask] JOB JSON", Short: "Send a message to an actor", Long: sendLong, Args: cli.Argument(2, 2, "a job and a message"),
+	c := &cobra.Command{Use: "send [--ask] JOB JSON", Short: "Send a message to an actor", Long: sendLong, Args: sendArguments,
 		Example: "  entropy send cv '[1,2,3]'\n  entropy send --ask --timeout 5m sums '[7,8]'"}
 	s := c.Flags()
 	s.SetInterspersed(false) // a message may be a negative number
@@ -91,7 +99,7 @@ func sendCommand(a *cli.App) *cobra.Command {
 		if ask && m.Delay > 0 {
 			return cli.Usagef("--ask cannot be combined with --delay")
 		}
-		if m.Body, err = mailBody(a, args[1]); err != nil {
+		if m.Body, err = mailBody(a, args[len(args)-1]); err != nil {
 			return err
 		}
 		if !ask {
