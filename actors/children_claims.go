@@ -58,6 +58,9 @@ func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs 
 		return make([]claims.Named, len(subs)), nil
 	}
 	requests, err := s.childRequests(by, subs)
+	if err == nil && by.Actor().ActorRecord().Saved == 0 && by.Actor().Attempt > 1 {
+		err = s.markTaken(ctx, by, subs, requests)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +89,15 @@ func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs 
 		}
 	}
 	return names, nil
+}
+
+// markTaken notes which requests name an existing child.
+func (s *System) markTaken(ctx context.Context, by *admission.Request, subs []admission.Submission, requests []claims.Request) error {
+	ids, err := s.knownChildren(ctx, by, subs, slices.Repeat([]claims.Named{{Known: true}}, len(subs)))
+	for i, id := range ids {
+		requests[i].Taken = id != ""
+	}
+	return err
 }
 
 // forgetRefused drops the new claims whose children were refused. Otherwise a later attempt would

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -241,5 +242,53 @@ func TestBatchOfAnActor(t *testing.T) {
 		if got, err := sum.Run(t.Context(), lab, 0); got != 54 || err != nil || runs.Load() != 4 || !slices.Equal(orders[0], orders[1]) {
 			t.Errorf("%s: %d, %v from %d runs in the orders %v", name, got, err, runs.Load(), orders)
 		}
+	}
+}
+
+// A loop that receives the answer to a request inside another loop does not make that get it again.
+func TestNestedReceives(t *testing.T) {
+	pairs := job.Define[bool, []int]("pairs", job.Actor())
+	lab := entropytest.Serve(t, pairs.Handle(func(ctx context.Context, save bool) (got []int, err error) {
+		for n := 1; n <= 6; n++ {
+			err = errors.Join(err, job.Current(ctx).Self().Send(ctx, n))
+		}
+		for request, outer := range job.Receive[int](ctx, job.Idle(0)) {
+			for answer, inner := range job.Receive[int](ctx, job.Idle(0)) {
+				got, err = append(got, request.Body, -answer.Body), errors.Join(err, inner)
+				break
+			}
+			if err = errors.Join(err, outer); save {
+				err = errors.Join(err, job.Save(ctx, got))
+			}
+		}
+		return got, err
+	}))
+	for _, save := range []bool{false, true} {
+		if got, err := pairs.Run(t.Context(), lab, save); err != nil || !slices.Equal(got, []int{1, -2, 3, -4, 5, -6}) {
+			t.Errorf("save %t: %v, %v", save, got, err)
+		}
+	}
+}
+
+func TestConcurrentReceives(t *testing.T) {
+	sum := job.Define[int64, int64]("sum", job.Actor())
+	lab := entropytest.Serve(t, sum.Handle(func(ctx context.Context, count int64) (_ int64, err error) {
+		for n := range count {
+			err = errors.Join(err, job.Current(ctx).Self().Send(ctx, n))
+		}
+		var total atomic.Int64
+		var loops sync.WaitGroup
+		for range 3 {
+			loops.Go(func() {
+				for m := range job.Receive[int64](ctx, job.Idle(0)) {
+					total.Add(m.Body)
+				}
+			})
+		}
+		loops.Wait()
+		return total.Load(), err
+	}))
+	if got, err := sum.Run(t.Context(), lab, 200); err != nil || got != 199*100 {
+		t.Errorf("got %d, %v", got, err)
 	}
 }

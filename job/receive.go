@@ -33,7 +33,7 @@ const confirmTimeout = 5 * time.Second
 
 // Receive yields the messages of the current actor in order, and waits for more until ctx ends.
 // Each attempt starts after the last message that is saved or done, and each call continues after
-// the last one that this attempt got.
+// the last one that this attempt got. Nested and concurrent loops share the messages: each goes to one.
 //
 // A body that is not a T is yielded as an error beside the rest of its message, and the sequence
 // goes on. If the loop ends there, the message is rejected: its sender and the job's owner are
@@ -67,34 +67,19 @@ func Receive[T any](ctx context.Context, options ...ReceiveOption) iter.Seq2[Mes
 // receive yields the actor's history, and moves the attempt's position along.
 func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []ReceiveOption) iter.Seq2[entropy.Mail, error] {
 	return func(yield func(entropy.Mail, error) bool) {
-		q := entropy.MailQuery{JobID: r.JobID, After: r.received.Load(), Wait: math.MaxInt64}
-		for _, option := range options {
-			option(&q)
-		}
-		if q.Ends != nil && !r.ends.CompareAndSwap(nil, q.Ends) {
-			q.Ends = r.ends.Load()
-		}
-		idle, confirmed := q.Wait, q.After
-		defer func() {
-			if q.After != confirmed { // a request confirms the messages before it, which would count as unread
-				last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
-				defer cancel()
-				_, _ = s.Receive(last, entropy.MailQuery{JobID: r.JobID, After: q.After, Confirm: true})
-			}
-		}()
-		for since := time.Now(); ; {
-			q.Wait = max(0, min(idle-time.Since(since), entropy.MaxWait/2))
-			page, err := s.Receive(ctx, q)
+		in := r.newReceiver(s, options)
+		defer in.confirm(ctx)
+		for idle, since := in.query.Wait, time.Now(); ; {
+			page, err := in.next(ctx, max(0, min(idle-time.Since(since), entropy.MaxWait/2)))
 			if err = cmp.Or(context.Cause(ctx), err); err != nil {
 				yield(entropy.Mail{}, err)
 				return
 			}
-			confirmed = q.After
-			if len(page.Messages) == 0 && (q.WhileChildren && page.Children == 0 || time.Since(since) >= idle) {
+			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || time.Since(since) >= idle) {
 				return
 			}
 			for _, mail := range page.Messages {
-				if r.advance(&q, &mail); !yield(mail, nil) {
+				if in.take(&mail) && !yield(mail, nil) {
 					return
 				}
 				since = time.Now()
@@ -103,13 +88,56 @@ func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []Rec
 	}
 }
 
-func (r *Run) advance(q *entropy.MailQuery, mail *entropy.Mail) {
+// receiver is the state of one receiving loop.
+type receiver struct {
+	service        entropy.ActorService
+	query          entropy.MailQuery
+	messages, ends cursor
+	confirmed      *uint64 // a request confirms the messages before it
+}
+
+func (r *Run) newReceiver(s entropy.ActorService, options []ReceiveOption) *receiver {
+	in := &receiver{service: s, query: entropy.MailQuery{JobID: r.JobID, Wait: math.MaxInt64}, messages: newCursor(&r.received)}
+	for _, option := range options {
+		option(&in.query)
+	}
+	r.ends.CompareAndSwap(nil, in.query.Ends)
+	in.ends, in.messages.after = newCursor(&r.ends), cmp.Or(in.query.After, in.messages.after)
+	in.confirmed = in.messages.after
+	return in
+}
+
+// next returns the page after all that the attempt has received.
+func (in *receiver) next(ctx context.Context, wait time.Duration) (entropy.MailPage, error) {
+	q := in.query
+	if in.ends.catchUp(); q.Ends != nil {
+		q.Ends = in.ends.after
+	}
+	for in.messages.catchUp(); ; {
+		q.After, q.Wait = in.messages.after, wait
+		page, err := in.service.Receive(ctx, q)
+		if err == nil {
+			in.confirmed = q.After
+		}
+		if entropy.ErrorCode(err) != entropy.CodeConflict || !in.messages.catchUp() { // else another loop has saved a later position
+			return page, err
+		}
+	}
+}
+
+func (in *receiver) take(mail *entropy.Mail) bool {
 	if mail.Ended != "" {
-		q.Ends = new(mail.Seq)
-		r.ends.Store(q.Ends)
-	} else {
-		q.After = new(mail.Number)
-		r.received.Store(q.After)
+		return in.ends.take(mail.Seq)
+	}
+	return in.messages.take(mail.Number)
+}
+
+// confirm reports the last messages, which would otherwise count as unread.
+func (in *receiver) confirm(ctx context.Context) {
+	if in.messages.after != in.confirmed {
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
+		defer cancel()
+		_, _ = in.service.Receive(last, entropy.MailQuery{JobID: in.query.JobID, After: in.messages.after, Confirm: true})
 	}
 }
 

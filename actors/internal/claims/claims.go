@@ -27,6 +27,7 @@ type Request struct {
 	Name  string // proposed by the client, and the same in a repeat of the call
 	Work  string // see [Hasher.Work]
 	Exact bool   // the programmer chose the name
+	Taken bool   // a child has the name
 }
 
 // Claim is a message to a job's actor. The answer is a [Named] for each request.
@@ -161,12 +162,15 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 		if r.Exact { // no request without a name may match it
 			r.Work = "=" + r.Work
 		}
-		c := t.find(r)
+		var c *claim
+		if inherited := r.Taken && !anyClosed && t.all[r.Name] == nil; !inherited { // from an earlier release, which made no claims
+			c = t.find(r)
+		}
 		switch {
 		case c != nil:
 			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work, c.inherited && (!c.held || c.asked == r.Work)}
 		case r.Exact, t.all[r.Name] == nil && (strings.HasPrefix(r.Name, Timer) || !anyClosed):
-			names[i].Name = r.Name // which also finds a child that an earlier release created
+			names[i].Name = r.Name
 		default:
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}

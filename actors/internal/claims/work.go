@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
@@ -65,7 +66,7 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 		}
 		files.merge(sum)
 	}
-	parts := []any{sub.ID != "", s.Command, s.Handler, s.Payload, s.Cwd, env, label, files[:]}
+	parts := []any{sub.ID != "", s.Command, s.Handler, decoded(s.Payload), s.Cwd, env, label, files[:]}
 	if len(s.Secrets) > 0 {
 		parts = append(parts, s.Secrets)
 	}
@@ -81,6 +82,15 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 		}
 	}
 	return Hash(parts...)
+}
+
+// decoded returns the value of a payload, whose JSON form has sorted keys.
+func decoded(payload json.RawMessage) (value any) {
+	d := json.NewDecoder(bytes.NewReader(payload))
+	if d.UseNumber(); d.Decode(&value) != nil {
+		return payload
+	}
+	return value
 }
 
 func (h *Hasher) tree(t entropy.Tree) (fileSum, error) {

@@ -5,13 +5,14 @@ from __future__ import annotations
 import atexit
 import functools
 import os
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NoReturn
 
 from .client import Client
-from .errors import EntropyError, InvalidRequest
+from .errors import Conflict, EntropyError, InvalidRequest
 from .job import Job
 from .logs import WAIT
 from .transport import route
@@ -57,6 +58,7 @@ class Actor:
         self._received: int | None = None  # the number of the last message
         self._confirmed: int | None = None  # the last of which the control plane knows
         self._ends: int | None = None  # the position of the last child's end; None unless it has asked for ends
+        self._lock = threading.Lock()  # for moving the positions
         atexit.register(self._confirm)
 
     def receive(self, after: int | None = None, *, timeout: Duration | None = None, while_children: bool = False,
@@ -68,24 +70,32 @@ class Actor:
         number saved with a checkpoint. ``ends`` adds the end of each child, in one order with the
         messages. With ``while_children`` it stops when all children have ended and all messages
         are read. It stops if nothing arrives for ``idle``, and raises TimeoutError after ``timeout``.
+        Nested and concurrent loops share the messages: each goes to one.
         """
         limit, rest = (float("inf") if d is None else seconds(d) for d in (timeout, idle))
-        position, since = self._received if after is None else after, time.monotonic()
+        seen, since = self._received, time.monotonic()  # any other value of _received is from another loop
+        position = seen if after is None else after
         if ends:
             self._ends = self._ends or 0
         try:
             while True:
+                if self._received != seen:
+                    position = seen = self._received
                 wait = max(0.0, min(since + min(limit, rest) - time.monotonic(), WAIT))
                 query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None,
                          "ends": self._ends if ends else None}
-                page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
+                try:
+                    page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
+                except Conflict:
+                    if self._received == seen:
+                        raise
+                    continue  # another loop has saved a later position
                 self._confirmed = position
                 for info in page["messages"]:
-                    if info.get("ended"):
-                        self._ends = info["seq"]
-                    else:
-                        position = self._received = info["number"]
-                    yield Message(self, info)
+                    if self._take(info, seen):
+                        if not info.get("ended"):
+                            position = seen = info["number"]
+                        yield Message(self, info)
                 if page["messages"]:
                     since = time.monotonic()
                 elif while_children and not page["children"] or time.monotonic() >= since + rest:
@@ -94,6 +104,19 @@ class Actor:
                     raise TimeoutError(f"no message arrived within {limit:g} s")
         finally:
             self._confirm()
+
+    def _take(self, info: dict[str, Any], seen: int | None) -> bool:
+        """Moves the position to a message or an end. Returns False if another loop has taken it."""
+        with self._lock:
+            if info.get("ended"):
+                if info["seq"] <= (self._ends or 0):
+                    return False
+                self._ends = info["seq"]
+            elif self._received != seen and info["number"] <= (self._received or 0):
+                return False
+            else:
+                self._received = info["number"]
+            return True
 
     def _confirm(self) -> None:
         """Tells the control plane of the last received messages, which would count as unread."""

@@ -149,6 +149,17 @@ print(*(child.result().strip() for child in children))
         self.assertEqual(parent.result(PATIENCE), "same same a b\n")
         self.assertEqual([child.parent.id for child in parent.children()], [parent.id] * 4)
 
+    def test_nested_loops_share_the_messages(self):
+        job = start("""
+me = entropy_fabric.current()
+for n in range(6):
+    me.job.send(n)
+for request in me.receive(idle=0):
+    print(request.body, next(me.receive()).body)
+    me.save(0)
+""", actor=True)
+        self.assertEqual(job.result(PATIENCE), "0 1\n2 3\n4 5\n")
+
     def test_a_pool_keeps_its_children_when_an_attempt_ends(self):
         parent = start("""
 import sys, time

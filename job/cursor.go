@@ -1,0 +1,39 @@
+package job
+
+import "sync/atomic"
+
+// cursor is one receiving loop's view of a position that all loops of the attempt share.
+type cursor struct {
+	shared *atomic.Pointer[uint64]
+	seen   *uint64 // the shared position as this loop last read or set it
+	after  *uint64 // where the loop continues; see entropy.MailQuery
+}
+
+func newCursor(shared *atomic.Pointer[uint64]) cursor {
+	at := shared.Load()
+	return cursor{shared, at, at}
+}
+
+// catchUp skips what other loops have taken, and reports whether they have taken anything.
+func (c *cursor) catchUp() bool {
+	at := c.shared.Load()
+	if at == c.seen {
+		return false
+	}
+	c.seen, c.after = at, at
+	return true
+}
+
+// take moves the position to an item. It reports false if another loop has taken that.
+func (c *cursor) take(item uint64) bool {
+	for {
+		at := c.shared.Load()
+		if at != c.seen && item <= *at {
+			return false
+		}
+		if c.shared.CompareAndSwap(at, &item) {
+			c.seen, c.after = &item, &item
+			return true
+		}
+	}
+}
