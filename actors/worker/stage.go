@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (s *session) stageAll(r *result) error {
 }
 
 // leaveOut replaces the exit of a result by one without the files that are lost. A
-// success that needs one of them has failed, and running again would not cure that.
+// success that needs one of them, or has no room for one, has failed, and running again would not cure that.
 // After a reboot it would: files are not flushed with the exit, so the job counts as interrupted.
 func (s *session) leaveOut(r *result, lost map[int]error) error {
 	x := r.exit
@@ -102,11 +103,16 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 	c := &x.Completion
 	c.Artifacts = nil
 	names := map[string][]string{} // by why
+	var noRoom error               // the first refusal for a quota or size limit; the others differ in their numbers
 	for i, a := range r.exit.Completion.Artifacts {
 		why := lost[i]
 		if why == nil {
 			c.Artifacts, x.Files = append(c.Artifacts, a), append(x.Files, r.exit.Files[i])
 			continue
+		}
+		if entropy.ErrorCode(why) == entropy.CodeTooLarge {
+			noRoom = cmp.Or(noRoom, why)
+			why = noRoom
 		}
 		names[why.Error()] = append(names[why.Error()], a.Name)
 		switch {
@@ -114,7 +120,7 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 		case errors.Is(why, errAltered) && x.BootID != "" && x.BootID != s.n.conf.bootID:
 			c.Outcome, c.Reason, c.Result, c.ExitCode = entropy.OutcomeStopped, entropy.ReasonContract, nil, nil
 			c.Message = handler.Cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))
-		case r.exit.Files[i].Needed:
+		case r.exit.Files[i].Needed || errors.Is(why, noRoom):
 			c.Outcome, c.Reason, c.Result, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, nil, true
 			c.Message = handler.Cut(fmt.Sprintf("artifact %s: %v", a.Name, why))
 		}
