@@ -26,9 +26,9 @@ export function withRetries(j: Job): Job {
   return r && j.array ? { ...j, state: r.state, array: { ...j.array, states: r.states } } : j;
 }
 
-/** useMember finds the member of an array that a number such as 3.7 names. */
+/** useMember finds the member of an array that a number such as 3.7 or 3_7 names. */
 export function useMember(text: string): Job | undefined {
-  const [, no, index] = text.trim().match(/^([1-9]\d{0,14})\.(\d{1,9})$/) ?? [];
+  const [, no, index] = text.trim().match(/^([1-9]\d{0,14})[._](\d{1,9})$/) ?? [];
   const array = useData<JobPage>(no ? address("/v1/jobs", { omit_env: true, number: no, collapse: true }) : null).data?.jobs?.find((j) => j.array), id = `${array?.id}.${index}`;
   return useData<JobPage>(array ? address("/v1/jobs", { omit_env: true, array: array.id, search: id, sort: "number", limit: 20 }) : null).data?.jobs?.find((j) => j.id === id);
 }

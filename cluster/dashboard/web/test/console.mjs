@@ -265,6 +265,8 @@ const journeys = {
     assert.equal((await lab.api("/v1/jobs?held=true&name=server")).jobs.length, 0);
     await field("Filter jobs").fill(`${(await lab.api("/v1/jobs/sweep")).number}.2`);
     await link("member 2 of sweep").waitFor();
+    await field("Filter jobs").fill(`${(await lab.api("/v1/jobs/sweep")).number}_1`);
+    await link("member 1 of sweep").waitFor();
   },
   async "actions are listed with their arguments"() {
     await open("Actions");
