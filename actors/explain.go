@@ -52,6 +52,9 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	}
 	s.explainEvacuation(j, &x)
 	s.explainLoan(j, &x)
+	if err := s.explainMembers(ctx, j, &x); err != nil {
+		return entropy.Explanation{}, err
+	}
 	s.explainLease(j, &x)
 	s.explainFailedChild(ctx, j, &x)
 	for i := range x.Causes {
@@ -85,18 +88,10 @@ func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 	if j.State != entropy.Running || j.Lease == nil || len(x.Causes) > 0 {
 		return
 	}
-	workers := []entropy.WorkerID{j.Lease.WorkerID}
-	for _, m := range j.Members() {
-		if m.End == "" {
-			workers = append(workers, m.WorkerID)
-		}
-	}
-	for _, id := range workers {
-		if w, _ := s.registry.Info(id); w.State == entropy.WorkerLost {
-			left := max(0, j.Lease.TTL.D()-s.registry.Silence(id, s.listening.Now())).Round(time.Second)
-			x.Summary = fmt.Sprintf("its worker %s is not responding; the job may still run there until its lease of %s ends in %s", id, j.Lease.TTL, left)
-			return
-		}
+	if w, _ := s.registry.Info(j.Lease.WorkerID); w.State == entropy.WorkerLost && j.Spec.Nodes == nil {
+		left := max(0, j.Lease.TTL.D()-s.registry.Silence(w.ID, s.listening.Now())).Round(time.Second)
+		x.Summary = fmt.Sprintf("its worker %s is not responding; the job may still run there until its lease of %s ends in %s", w.ID, j.Lease.TTL, left)
+		return
 	}
 	if j.Spec.Disconnect.Worker == entropy.DisconnectStop && j.Lease.TTL.D() < s.minLeaseTTL(&j.Spec) {
 		x.Summary += fmt.Sprintf("; it keeps the lease of %s that it started with, so a failover may stop it", j.Lease.TTL)

@@ -90,7 +90,7 @@ func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error 
 	if sake != "" && s.unsavedSilence(sake) == 0 {
 		return nil
 	}
-	l := Liveness{Listening: s.listening.Now(), Heard: s.registry.Heard(), Away: s.away}
+	l := Liveness{Listening: s.listening.Now(), Heard: s.registry.Heard(), Away: s.away, Extended: s.extensions.All()}
 	if len(l.Heard) == 0 {
 		return nil // nobody to lose
 	}
@@ -99,19 +99,4 @@ func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error 
 	}
 	s.saved.onDisk.Store(&l)
 	return nil
-}
-
-// failoverLeaseTTL covers 30 s without service, the heartbeat before and two after, and a job's grace period.
-const failoverLeaseTTL = time.Minute
-
-// minLeaseTTL returns the lease that a job needs to survive a failover, or 0.
-//
-// A LeaseTTL below the default is kept. Workers of earlier releases renew every lease by that value but
-// derive the grace period from the job's own lease, so they would stop healthy jobs.
-func (s *System) minLeaseTTL(spec *entropy.JobSpec) time.Duration {
-	once := spec.Disconnect.Worker == entropy.DisconnectStop || spec.Retry.NoRetry
-	if once && s.cfg.LeaseTTL >= DefaultLeaseTTL && s.cfg.Paired != nil && s.cfg.Paired() {
-		return failoverLeaseTTL
-	}
-	return 0
 }

@@ -62,12 +62,12 @@ func TestMemberAcceptsAgain(t *testing.T) {
 			t.Fatalf("the first learns %+v", r)
 		}
 		<-other // and it is lost
-		n[0].live(10 * time.Second)
+		n[0].live(55 * time.Second)
 		l.pass(3 * time.Second)
 		if r := n[1].join(); len(r.Places) != 2 {
 			t.Fatalf("the second learns %+v", r)
 		}
-		n[0].live(10 * time.Second)
+		n[0].live(55 * time.Second)
 		l.pass(3 * time.Second)
 		for _, m := range l.want(id, entropy.Running).Members() {
 			if m.End != "" {
@@ -86,7 +86,7 @@ func TestMemberAcceptsTooLate(t *testing.T) {
 		go func() { other <- n[1].join() }()
 		n[0].join()
 		<-other
-		n[0].live(20 * time.Second)
+		n[0].live(65 * time.Second)
 		if m := l.want(id, entropy.Running).Members(); m[0].End != "" || m[1].End != entropy.EndLost || m[1].SilentSince == nil {
 			t.Fatalf("the members are %+v", m)
 		}

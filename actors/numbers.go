@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -31,7 +32,8 @@ const (
 // numbering gives out job numbers. A number is stored in the event that creates its job, so
 // a submission that is refused or repeated leaves a gap. It is safe for concurrent use.
 type numbering struct {
-	store JobNumbers // nil: jobs get no numbers
+	store  JobNumbers    // nil: jobs get no numbers
+	lowest atomic.Uint64 // Policy.NextJobNumber
 
 	mu      sync.Mutex
 	last    uint64          // the highest number given out or skipped
@@ -57,7 +59,7 @@ func (n *numbering) reserve(id entropy.JobID) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.last < number && number <= n.last+numberHorizon {
+	if n.skipToLowest(); n.last < number && number <= n.last+numberHorizon {
 		n.taken[number] = true
 	}
 }
@@ -70,6 +72,7 @@ func (n *numbering) next(ctx context.Context, id entropy.JobID) (uint64, error) 
 	own := numericID(id)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.skipToLowest()
 	for {
 		if n.last == n.checked {
 			ids, err := n.store.NumericIDs(ctx, n.last+1, n.last+numberWindow)
@@ -88,6 +91,23 @@ func (n *numbering) next(ctx context.Context, id entropy.JobID) (uint64, error) 
 			return n.last, nil
 		}
 	}
+}
+
+// skipToLowest moves the counter to where the policy wants it. The caller holds mu.
+func (n *numbering) skipToLowest() {
+	if lowest := n.lowest.Load(); lowest > n.last+1 {
+		n.last, n.checked = lowest-1, max(n.checked, lowest-1)
+	}
+}
+
+// checkUnused refuses a next number that the counter has passed. 0 is no number.
+func (n *numbering) checkUnused(number uint64) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if number != 0 && number <= n.last {
+		return entropy.Errorf(entropy.CodeInvalid, "the next job number cannot be %d: numbers only rise, and have reached %d", number, n.last)
+	}
+	return nil
 }
 
 // numericID returns the number that is spelled exactly like an ID, or 0.

@@ -48,6 +48,11 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {
 		return entropy.Policy{}, err
 	}
+	if p.NextJobNumber != now.NextJobNumber {
+		if err := s.numbers.checkUnused(p.NextJobNumber); err != nil {
+			return entropy.Policy{}, err
+		}
+	}
 	event, next, err := now.Change(p, entropy.PrincipalFrom(ctx).String(), op, s.cfg.Now())
 	if err != nil {
 		return entropy.Policy{}, err
@@ -72,6 +77,7 @@ func sameExecutor(a, b entropy.CommandPolicy) bool { return a.Executor == b.Exec
 // followPolicy is told of a committed change, in commit order.
 func (s *System) followPolicy(p *entropy.Policy) {
 	s.policy.Store(p)
+	s.numbers.lowest.Store(p.NextJobNumber)
 	s.retries.setPolicy(p)
 }
 

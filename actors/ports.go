@@ -94,6 +94,9 @@ type Liveness struct {
 	Heard     map[entropy.WorkerID]time.Duration // in listening time
 	Away      []entropy.Absence                  // of the control plane, the newest last
 	SavedAt   time.Time                          // wall clock, told by LoadLiveness; zero: not known
+
+	// Extended has the listening times at which extended leases count as renewed.
+	Extended map[entropy.AssignmentID]time.Duration
 }
 
 // The stores. Their methods are safe for concurrent use.

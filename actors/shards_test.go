@@ -123,7 +123,7 @@ func TestShardsAreWholeOrNothing(t *testing.T) {
 		m[0].wantWhole(0)
 		m[1].wantWhole(0)
 
-		m[1].live(20 * time.Second) // member 0 is lost
+		m[1].live(65 * time.Second) // member 0 is lost
 		m[1].look(true)
 		m[1].wantStatus("refused step-003: member 0 has ended")
 	})

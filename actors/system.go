@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/fleet"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/leases"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
@@ -51,6 +52,7 @@ type System struct {
 	numbers    numbering
 	lost       lostByWorker
 	members    memberLeases
+	extensions leases.Extensions
 	policy     atomic.Pointer[entropy.Policy]
 	removal    sync.RWMutex // see RemovalLock
 	refusals   refusals
@@ -197,7 +199,7 @@ func (s *System) spawn() (err error) {
 	s.newMembers = &newMembers{Journal: s.cfg.Journal, jobs: make(map[entropy.JobID]newMember)}
 	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.newMembers, Fleet: s.registry,
 		Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
-		TTL: s.cfg.LeaseTTL, MinTTL: s.minLeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
+		TTL: s.cfg.LeaseTTL, MinTTL: s.minLeaseTTL, Extended: s.extensions.RenewedAt, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs.Shards, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
 	if err != nil {
@@ -298,6 +300,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		revive := &job.Revive{RenewedAt: heard[j.Lease.WorkerID]}
 		if list := j.Members(); len(list) > 0 {
 			s.members.changed(nil, j)
+			s.restoreExtensions(j, &l)
 			s.checkpoints.JobChanged(nil, j)
 			revive.Members = make(map[entropy.AssignmentID]time.Duration, len(list))
 			for i := range list {

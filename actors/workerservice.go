@@ -132,6 +132,7 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
 		s.relaySaves(ctx, w, h.Evacuation.Bounded())
+		s.extendLeases(ctx, w, h.Held, &reply)
 		err = s.limitRenewal(ctx, w, &reply)
 	}
 	return reply, err

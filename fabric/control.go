@@ -396,12 +396,12 @@ func (c *Control) ready() error {
 	return nil
 }
 
-// Run serves until ctx ends, then stops in order: no new requests, the actors,
-// the journal, the lock. It returns an error when the journal can no longer be
+// Run serves until ctx ends, then extends the leases of multi-node jobs and stops in order: no new
+// requests, the actors, the journal, the lock. It returns an error when the journal can no longer be
 // trusted: the process must then exit and recover by a new start.
 func (c *Control) Run(ctx context.Context) error {
 	defer c.Close()
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := stopAfter(ctx, c.announceStop)
 	defer cancel(nil)
 	go func() {
 		select {

@@ -64,11 +64,11 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 
 // SaveLiveness implements actors.Journal.
 func (p journalPort) SaveLiveness(ctx context.Context, l actors.Liveness) error {
-	return p.Journal.SaveLiveness(ctx, journal.Liveness{Listening: l.Listening, Heard: l.Heard, Away: l.Away})
+	return p.Journal.SaveLiveness(ctx, journal.Liveness{Listening: l.Listening, Heard: l.Heard, Away: l.Away, Extended: l.Extended})
 }
 
 // LoadLiveness implements actors.Journal.
 func (p journalPort) LoadLiveness(ctx context.Context) (actors.Liveness, error) {
 	l, err := p.Journal.LoadLiveness(ctx)
-	return actors.Liveness{Listening: l.Listening, Heard: l.Heard, Away: l.Away, SavedAt: l.SavedAt}, err
+	return actors.Liveness{Listening: l.Listening, Heard: l.Heard, Away: l.Away, SavedAt: l.SavedAt, Extended: l.Extended}, err
 }

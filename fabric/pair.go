@@ -59,8 +59,8 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	if err = cmp.Or(err, note.Remove(cfg.DataDir, promoteFile)); err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
+	ctx, stop := stopAfter(ctx, h.announceStop)
+	defer stop(nil)
 	go h.obeyPromote(ctx)
 	return h.mentionStandby(h.plane.Run(ctx))
 }
@@ -118,6 +118,7 @@ type pairHost struct {
 	dir     *persistence.Dir
 	plane   *plane.Plane
 	journal atomic.Pointer[journal.Journal] // of the running control plane
+	system  atomic.Pointer[actors.System]   // likewise
 	api     net.Listener                    // for the control plane that is being opened
 }
 
@@ -126,6 +127,8 @@ func (h *pairHost) run(ctx context.Context, cfg ControlConfig, opened func()) er
 	if err != nil {
 		return err
 	}
+	h.system.Store(c.system)
+	defer h.system.Store(nil)
 	if opened(); h.opened != nil {
 		h.opened(c)
 	}

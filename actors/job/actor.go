@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
+	"github.com/entropy-fabric/entropy/actors/internal/leases"
 )
 
 // Journal is what the actor needs of the journal.
@@ -40,7 +41,7 @@ type Retries interface {
 	RetrySlot(j *entropy.Job) bool
 }
 
-// Config is what all job actors share. Every field is required but Outage, MinTTL, and Events,
+// Config is what all job actors share. Every field is required but Outage, MinTTL, Extended and Events,
 // which only mailboxes need.
 type Config struct {
 	Journal   Journal
@@ -62,6 +63,9 @@ type Config struct {
 
 	// MinTTL returns the shortest lease that a job may be granted now.
 	MinTTL func(*entropy.JobSpec) time.Duration
+
+	// Extended returns the listening time at which a member's extended lease counts as renewed, or 0.
+	Extended func(entropy.AssignmentID) time.Duration
 }
 
 // postponed is how long an expiry waits that could not be written to the journal.
@@ -126,6 +130,8 @@ func (a *Actor) Receive(c *es.Context) {
 		c.Reply(nil, a.onMayAccept(c, m))
 	case *Revive:
 		a.onRevive(c, m)
+	case leases.Query:
+		c.Reply(a.memberLeases(), nil)
 	case tick:
 		a.onTick(c, m)
 	case joinOver:

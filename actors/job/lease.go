@@ -36,6 +36,9 @@ func (a *Actor) leaseTTL(usual time.Duration) time.Duration {
 }
 
 func (a *Actor) leaseLeft() time.Duration {
+	if id, _ := a.quietest(); a.job.Spec.Nodes != nil && a.several.of == a.assignment && id != "" {
+		return a.memberLeft(id)
+	}
 	return a.renewedAt + a.job.Lease.TTL.D() - a.cfg.Listening()
 }
 
@@ -161,7 +164,6 @@ func (a *Actor) onRevive(c *es.Context, m *Revive) {
 	a.renewedAt = m.RenewedAt
 	if m.Members != nil {
 		a.several.heard = m.Members
-		a.settleRenewal()
 	}
 	a.arm(c)
 }

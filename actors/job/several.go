@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/leases"
 )
 
 // joinWait is how long an ACK waits for the other members of its job before it has to be
@@ -39,7 +40,6 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 		return false
 	}
 	a.several.heard[ack.AssignmentID] = a.cfg.Listening()
-	a.settleRenewal()
 	if a.job.Lease.Acked { // the answer was lost: it starts now, and trusts its lease from now on
 		return false
 	}
@@ -82,7 +82,6 @@ func (a *Actor) followMembers(c *es.Context, d *entropy.Decision) {
 		return
 	}
 	if a.job.Lease.Acked && a.ackBy == 0 {
-		a.settleRenewal()
 		a.arm(c)
 	}
 	for i := range members {
@@ -97,15 +96,34 @@ func (a *Actor) renewMember(m *Renew) bool {
 		return false
 	}
 	a.several.heard[m.AssignmentID] = max(a.several.heard[m.AssignmentID], m.At)
-	a.settleRenewal()
 	return true
 }
 
-// settleRenewal has the lease end with the trust of the member that was not heard for longest.
-func (a *Actor) settleRenewal() {
-	if id, _ := a.quietest(); id != "" {
-		a.renewedAt = a.several.heard[id]
+// memberRenewedAt returns when a member's lease was last renewed. After an extension that is in the future.
+func (a *Actor) memberRenewedAt(id entropy.AssignmentID) time.Duration {
+	if a.cfg.Extended == nil {
+		return a.several.heard[id]
 	}
+	return max(a.several.heard[id], a.cfg.Extended(id))
+}
+
+// memberLeft returns how long a member's lease still lasts.
+func (a *Actor) memberLeft(id entropy.AssignmentID) time.Duration {
+	return a.memberRenewedAt(id) + a.job.Lease.TTL.D() - a.cfg.Listening()
+}
+
+// memberLeases answers a [leases.Query].
+func (a *Actor) memberLeases() (list []leases.Member) {
+	if a.job == nil {
+		return nil
+	}
+	for rank, m := range a.job.Members() {
+		if id, heard := m.AssignmentID, a.several.heard[m.AssignmentID]; m.End == "" {
+			list = append(list, leases.Member{Rank: rank, Worker: m.WorkerID, Silence: a.cfg.Listening() - heard,
+				Left: a.memberLeft(id), Extended: a.memberRenewedAt(id) > heard})
+		}
+	}
+	return list
 }
 
 // quietest returns the assignment that was not renewed for longest, and its worker: that of
@@ -115,7 +133,7 @@ func (a *Actor) quietest() (id entropy.AssignmentID, w entropy.WorkerID) {
 		return a.assignment, a.job.Lease.WorkerID
 	}
 	for _, m := range a.job.Members() {
-		if m.End == "" && (id == "" || a.several.heard[m.AssignmentID] < a.several.heard[id]) {
+		if m.End == "" && (id == "" || a.memberRenewedAt(m.AssignmentID) < a.memberRenewedAt(id)) {
 			id, w = m.AssignmentID, m.WorkerID
 		}
 	}

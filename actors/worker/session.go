@@ -384,7 +384,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 		return err
 	}
 	s.n.touched()
-	s.renew(ctx, held, reply.Directives, sent-max(0, reply.Deduct.D()))
+	s.renew(ctx, held, &reply, sent-max(0, reply.Deduct.D()))
 	s.obey(reply.Directives)
 	s.repeatAcks(held)
 	if len(held) > 0 {
@@ -397,10 +397,10 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 }
 
 // renew moves the end of trust of what the heartbeat named and the fabric did
-// not ask to stop. Each lease lasts its own TTL from since.
-func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Directives, since time.Duration) {
-	stop := make(map[entropy.AssignmentID]bool, len(d.Stop))
-	for _, x := range d.Stop {
+// not ask to stop. Each lease lasts its own TTL and its extension from since.
+func (s *session) renew(ctx context.Context, held []entropy.Held, reply *entropy.HeartbeatReply, since time.Duration) {
+	stop := make(map[entropy.AssignmentID]bool, len(reply.Directives.Stop))
+	for _, x := range reply.Directives.Stop {
 		stop[x.AssignmentID] = true
 	}
 	ids := make([]entropy.AssignmentID, 0, len(held))
@@ -409,8 +409,8 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Dire
 			ids = append(ids, h.AssignmentID)
 		}
 	}
-	for ttl, ids := range s.n.slots.byTTL(ids) {
-		trust := deadline.Trust(since, cmp.Or(ttl, s.reg.LeaseTTL.D()))
+	for ttl, ids := range s.n.slots.byTTL(ids, s.reg.LeaseTTL.D(), reply.Extend) {
+		trust := deadline.Trust(since, ttl)
 		s.n.slots.renew(ids, trust)
 		for _, ex := range s.n.executors() {
 			if err := ex.renew(ctx, ids, trust); err != nil {

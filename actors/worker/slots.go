@@ -263,8 +263,8 @@ func (s *slots) settle(ids []entropy.AssignmentID, ex executor) {
 	}
 }
 
-// byTTL groups assignments by the TTL of their leases; 0 stands for an unknown one.
-func (s *slots) byTTL(ids []entropy.AssignmentID) map[time.Duration][]entropy.AssignmentID {
+// byTTL groups assignments by the length of their leases, with any extension. Usual stands for an unknown TTL.
+func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map[entropy.AssignmentID]entropy.Duration) map[time.Duration][]entropy.AssignmentID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	groups := make(map[time.Duration][]entropy.AssignmentID)
@@ -273,6 +273,7 @@ func (s *slots) byTTL(ids []entropy.AssignmentID) map[time.Duration][]entropy.As
 		if h := s.held[id]; h != nil {
 			ttl = h.ttl
 		}
+		ttl = cmp.Or(ttl, usual) + extra[id].D()
 		groups[ttl] = append(groups[ttl], id)
 	}
 	return groups

@@ -329,6 +329,9 @@ type HeartbeatReply struct {
 	// disk: the disk is full. Otherwise it is 0.
 	Deduct core.Duration `json:"deduct,omitempty"`
 
+	// Extend is how much longer than its TTL each of these leases lasts, because the control plane is about to stop.
+	Extend map[core.AssignmentID]core.Duration `json:"extend,omitempty"`
+
 	// Witness is set for the worker that is the witness of a pair of control planes.
 	Witness *core.WitnessOrder `json:"witness,omitempty"`
 }

@@ -52,6 +52,11 @@ type Policy struct {
 	Remedies string `json:"remedies,omitempty"`
 	// NoRequeue makes --no-requeue the default of sbatch.
 	NoRequeue bool `json:"no_requeue,omitempty"`
+	// MultiNodeLease is the lease of new attempts of multi-node jobs, if it exceeds the usual one. 0 means
+	// one minute, unless the control plane's lease TTL is below its default.
+	MultiNodeLease core.Duration `json:"multi_node_lease,omitzero"`
+	// NextJobNumber is the lowest number that a new job gets.
+	NextJobNumber uint64 `json:"next_job_number,omitempty"`
 }
 
 // Values of Policy.Remedies and Status.Remedies.
@@ -132,6 +137,9 @@ const (
 	MaxWeight           = 1e6
 )
 
+// maxNextJobNumber leaves room in the 32 bits that tools for Slurm have for a number.
+const maxNextJobNumber = 1_000_000_000
+
 // KindPolicy is the entity kind of the policy; its one entity is PolicyID.
 const (
 	KindPolicy    = "policy"
@@ -167,6 +175,12 @@ func (p *Policy) Validate() error {
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	if p.AgingStep < 0 || p.AgingStep.D() > 365*24*time.Hour || p.ReserveAfter < 0 || p.MaxRetrying < 0 || p.ReassignAfter < 0 {
 		bad("aging_step, reserve_after, reassign_after and max_retrying must not be negative")
+	}
+	if p.MultiNodeLease < 0 || p.MultiNodeLease.D() > 24*time.Hour {
+		bad("multi_node_lease must be between 0 and 24h")
+	}
+	if p.NextJobNumber > maxNextJobNumber {
+		bad("next_job_number must be at most %d", maxNextJobNumber)
 	}
 	if max(len(p.Gates), len(p.Tenants), len(p.Queues), len(p.Commands)) > MaxPolicyEntries {
 		bad("at most %d gates, tenants, queues and commands are allowed", MaxPolicyEntries)

@@ -16,6 +16,9 @@ type Liveness struct {
 	Heard     map[entropy.WorkerID]time.Duration `json:"heard"`          // when each worker was last heard, in listening time
 	Away      []entropy.Absence                  `json:"away,omitempty"` // of the control plane, the newest last
 	SavedAt   time.Time                          `json:"-"`              // wall clock, set by SaveLiveness
+
+	// Extended has the listening times at which extended leases count as renewed.
+	Extended map[entropy.AssignmentID]time.Duration `json:"extended,omitempty"`
 }
 
 // SaveLiveness stores l and returns when it is durable. It writes no event; it

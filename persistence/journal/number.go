@@ -84,10 +84,13 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	saved, err1 := w.number(ctx, "SELECT max(saved_ms) FROM liveness")
 	started, err2 := w.numberIn(ctx, "start", "max(at_ms)")
 	submitted, err3 := w.number(ctx, "SELECT created_ms FROM job ORDER BY ordinal DESC LIMIT 1")
-	if err := errors.Join(err1, err2, err3); err != nil {
+	// The policy may have moved the numbers ahead before any job got one.
+	next, err4 := w.numberIn(ctx, "doc", "max(record ->> 'next_job_number') FILTER (WHERE kind = 'policy')")
+	numbered, err5 := w.numberIn(ctx, "job_number", "max(number)")
+	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return err
 	}
-	skip := int64(numberJump)
+	skip := numberJump + max(0, next-numbered)
 	if written := max(saved, started, submitted); written > 0 {
 		skip += max(0, w.now()-written) * numbersPerSecond / 1000
 	}

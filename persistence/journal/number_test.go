@@ -124,3 +124,20 @@ func TestNumericIDs(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }
+
+// proves that a copy skips the numbers from the policy's next one, although no job of the copy has one.
+func TestNumbersJumpFromThePolicy(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "journal.db")
+	j, before := open(t, Config{Path: path}), new(entropy.Policy)
+	event, policy, err := before.Change(entropy.Policy{NextJobNumber: 50_000_000}, "", entropy.Operation{}, epoch0)
+	noError(t, err)
+	entity, _ := before.Entity()
+	must(t, j, entropy.Change{Entity: entity, Events: []entropy.Event{event}, Before: before, State: policy})
+	noError(t, j.Close())
+	_, err = Promote(t.Context(), path)
+	noError(t, err)
+	if last := lastNumberOf(t, open(t, Config{Path: path})); last < 50_000_000+numberJump {
+		t.Errorf("the last number after a promotion is %d", last)
+	}
+}

@@ -47,6 +47,12 @@ func policyTable(p *entropy.Policy) *cli.Table {
 	t.Row("preempt", preempt)
 	t.Row("retries at once", limit(p.MaxRetrying))
 	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "lease expiry"))
+	if p.MultiNodeLease > 0 {
+		t.Row("multi-node lease", p.MultiNodeLease.String())
+	}
+	if p.NextJobNumber > 0 {
+		t.Row("job numbers", "from "+strconv.FormatUint(p.NextJobNumber, 10))
+	}
 	if p.NoRequeue {
 		t.Row("sbatch default", "--no-requeue")
 	}
@@ -138,7 +144,8 @@ func changePolicy(ctx context.Context, a *cli.App, reason string, edit func(*ent
 // policyFlags are the flags of policy set; what is not given stays as it is.
 type policyFlags struct {
 	aging, reserve    time.Duration
-	reassign          time.Duration
+	reassign, lease   time.Duration
+	nextNumber        uint64
 	preempt, remedies string
 	retrying          int
 	noRequeue         bool
@@ -159,6 +166,9 @@ func policySetCommand(a *cli.App) *cobra.Command {
 	s.IntVar(&f.retrying, "max-retrying", 0, "allow at most `N` retried jobs to be queued or running at once; 0 means no limit")
 	cli.DurationVar(s, &f.reassign, "reassign-after", 0,
 		"reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
+	cli.DurationVar(s, &f.lease, "multi-node-lease", 0,
+		"`DURATION` of a multi-node job's lease; a longer one outlasts longer outages, but replaces a dead host later; 0 means 1m")
+	s.Uint64Var(&f.nextNumber, "next-job-number", 0, "continue the job numbers at `N`, for example above those of an earlier Slurm cluster")
 	s.StringArrayVar(&f.gates, "gate", nil,
 		"reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
 	s.StringVar(&f.remedies, "remedies", "", "`MODE` of the remedies for failing and slow workers and stuck jobs: on, or suggest to only suggest them")
@@ -185,6 +195,12 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 	}
 	if given("reassign-after") {
 		p.ReassignAfter = entropy.Duration(f.reassign)
+	}
+	if given("multi-node-lease") {
+		p.MultiNodeLease = entropy.Duration(f.lease)
+	}
+	if given("next-job-number") {
+		p.NextJobNumber = f.nextNumber
 	}
 	if given("no-requeue") {
 		p.NoRequeue = f.noRequeue

@@ -1,0 +1,121 @@
+// Package leases extends the leases of multi-node jobs across an orderly stop of the control plane.
+//
+// An extension counts as a renewal in the future. A worker may rely on it from the moment it is told,
+// so it is saved first, and is never withdrawn. All times are listening times.
+package leases
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Extension returns how much longer a lease lasts after an orderly stop.
+func Extension(l *entropy.Lease) time.Duration { return min(5*l.TTL.D(), 5*time.Minute) }
+
+// Extensions records the extended leases of members. The zero value is ready, and safe for concurrent use.
+type Extensions struct {
+	mu      sync.Mutex
+	renewed map[entropy.AssignmentID]time.Duration
+	offers  map[entropy.AssignmentID]offer
+}
+
+type offer struct {
+	worker entropy.WorkerID
+	length time.Duration
+}
+
+// Restore notes that a member's lease counts as renewed at a time.
+func (e *Extensions) Restore(id entropy.AssignmentID, at time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.renew(id, at)
+}
+
+func (e *Extensions) renew(id entropy.AssignmentID, at time.Duration) {
+	if at <= e.renewed[id] {
+		return
+	}
+	if e.renewed == nil {
+		e.renewed = make(map[entropy.AssignmentID]time.Duration)
+	}
+	e.renewed[id] = at
+}
+
+// RenewedAt returns when a member's lease counts as renewed, or 0 if it was not extended.
+func (e *Extensions) RenewedAt(id entropy.AssignmentID) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.renewed[id]
+}
+
+// All returns the times of [Extensions.RenewedAt], to be saved.
+func (e *Extensions) All() map[entropy.AssignmentID]time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return maps.Clone(e.renewed)
+}
+
+// Offer lets the next heartbeat of each member extend its lease. So a dead host gets no extension.
+func (e *Extensions) Offer(j *entropy.Job) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.offers == nil {
+		e.offers = make(map[entropy.AssignmentID]offer)
+	}
+	for _, m := range j.Members() {
+		if m.End == "" {
+			e.offers[m.AssignmentID] = offer{m.WorkerID, Extension(j.Lease)}
+		}
+	}
+}
+
+// Grant extends the offered leases that a heartbeat names, and returns by how much.
+func (e *Extensions) Grant(w entropy.WorkerID, held []entropy.Held, now time.Duration) map[entropy.AssignmentID]entropy.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.offers) == 0 {
+		return nil
+	}
+	granted := make(map[entropy.AssignmentID]entropy.Duration)
+	for _, h := range held {
+		if o := e.offers[h.AssignmentID]; o.worker == w {
+			e.renew(h.AssignmentID, now+o.length)
+			granted[h.AssignmentID] = entropy.Duration(o.length)
+		}
+	}
+	return granted
+}
+
+// Told closes the offers to a worker.
+func (e *Extensions) Told(w entropy.WorkerID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.offers, func(_ entropy.AssignmentID, o offer) bool { return o.worker == w })
+}
+
+// Untold returns the workers that have open offers, sorted.
+func (e *Extensions) Untold() (workers []entropy.WorkerID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, o := range e.offers {
+		workers = append(workers, o.worker)
+	}
+	slices.Sort(workers)
+	return slices.Compact(workers)
+}
+
+// Query asks a job's actor about the members that have not ended. The answer is a [][Member].
+type Query struct{}
+
+// Member is the state of a member's lease.
+type Member struct {
+	Rank     int
+	Worker   entropy.WorkerID
+	Silence  time.Duration // since a heartbeat named it
+	Left     time.Duration
+	Extended bool
+}

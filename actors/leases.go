@@ -1,0 +1,111 @@
+package actors
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/leases"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+const (
+	// outageLeaseTTL covers 30 s without service, the heartbeat before and two after, and a job's grace period.
+	outageLeaseTTL = time.Minute
+	// maxAnnouncement keeps a stop within the 30 s that the systemd unit allows.
+	maxAnnouncement = 15 * time.Second
+)
+
+// minLeaseTTL returns the lease that a job needs to survive a failover, or a multi-node job to
+// survive a crash of the control plane. It returns 0 for other jobs.
+//
+// A LeaseTTL below the default is kept. Workers of earlier releases renew every lease by that value but
+// derive the grace period from the job's own lease, so they would stop healthy jobs.
+func (s *System) minLeaseTTL(spec *entropy.JobSpec) (ttl time.Duration) {
+	var long time.Duration
+	if s.cfg.LeaseTTL >= DefaultLeaseTTL {
+		long = outageLeaseTTL
+	}
+	if spec.Nodes != nil {
+		ttl = cmp.Or(s.policy.Load().MultiNodeLease.D(), long)
+	}
+	if once := spec.Disconnect.Worker == entropy.DisconnectStop || spec.Retry.NoRetry; once && s.cfg.Paired != nil && s.cfg.Paired() {
+		return max(ttl, long)
+	}
+	return ttl
+}
+
+// AnnounceStop extends the leases of multi-node jobs, so that they outlast a restart. Call it before
+// an orderly stop, while heartbeats still arrive. It waits for the next one of each member's worker.
+func (s *System) AnnounceStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(s.cfg.Heartbeat+2*time.Second, maxAnnouncement))
+	defer cancel()
+	err := s.cfg.Journal.EachLeased(ctx, func(j *entropy.Job) error {
+		s.extensions.Offer(j)
+		return nil
+	})
+	awaited := func() bool {
+		return slices.ContainsFunc(s.extensions.Untold(), func(id entropy.WorkerID) bool {
+			w, _ := s.registry.Info(id)
+			return w.State == entropy.WorkerAlive
+		})
+	}
+	if awaited() {
+		s.cfg.Logger.Info("extending the leases of multi-node jobs before the stop")
+	}
+	for err == nil && awaited() {
+		err = retry.Sleep(ctx, 20*time.Millisecond)
+	}
+	if err != nil {
+		s.cfg.Logger.Warn("some leases of multi-node jobs were not extended", "workers", s.extensions.Untold(), "error", err)
+	}
+}
+
+// extendLeases adds the extensions of an announced stop to the answer to a heartbeat, once they are durable.
+func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, held []entropy.Held, reply *entropy.HeartbeatReply) {
+	if granted := s.extensions.Grant(w, held, s.listening.Now()); len(granted) > 0 {
+		if err := s.saveLiveness(ctx, ""); err != nil {
+			s.cfg.Logger.Warn("cannot save extended leases", "worker", w, "error", err)
+			return
+		}
+		reply.Extend = granted
+		s.extensions.Told(w)
+	}
+}
+
+// restoreExtensions recovers the extensions of a job's members. A restored or promoted copy
+// cannot know whether the lost history granted any, so it assumes that.
+func (s *System) restoreExtensions(j *entropy.Job, l *Liveness) {
+	for _, m := range j.Members() {
+		s.extensions.Restore(m.AssignmentID, l.Extended[m.AssignmentID])
+		if s.cfg.TakenOver[m.AssignmentID] {
+			s.extensions.Restore(m.AssignmentID, l.Listening+leases.Extension(j.Lease))
+		}
+	}
+}
+
+// explainMembers adds the silent members that the end of a multi-node attempt waits for.
+func (s *System) explainMembers(ctx context.Context, j *entropy.Job, x *entropy.Explanation) error {
+	if j.State != entropy.Running || j.Spec.Nodes == nil {
+		return nil
+	}
+	v, err := s.jobs.Ask(ctx, string(j.ID), leases.Query{}).Await(ctx)
+	members, _ := v.([]leases.Member)
+	for _, m := range members {
+		if w, _ := s.registry.Info(m.Worker); w.State != entropy.WorkerLost && m.Silence <= 2*s.cfg.Heartbeat {
+			continue
+		}
+		lease := "its lease of " + j.Lease.TTL.String()
+		if m.Extended {
+			lease = "its lease, which was extended for a restart of the control plane,"
+		}
+		x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleLost, Text: fmt.Sprintf(
+			"member %d on worker %s is not responding and may still run; no replacement starts until %s ends in %s",
+			m.Rank, m.Worker, lease, max(0, m.Left).Round(time.Second))})
+		x.Summary = x.Causes[0].Text
+	}
+	return err
+}

@@ -1,0 +1,104 @@
+package actors_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+)
+
+func (l *lab) runningCrew() (entropy.JobID, [2]*node) {
+	id, n := l.crew(entropy.JobSpec{})
+	other := make(chan entropy.ItemResult)
+	go func() { other <- n[1].join() }()
+	n[0].join()
+	<-other
+	return id, n
+}
+
+// wantLostAfter checks that member 1 keeps its lease for d, but not much longer, while only member 0 is heard.
+func (l *lab) wantLostAfter(id entropy.JobID, first *node, d time.Duration, explanation string) {
+	l.t.Helper()
+	first.live(d - 5*time.Second)
+	x, err := l.sys.Explain(l.t.Context(), id)
+	if err != nil || len(x.Causes) != 1 || !strings.HasPrefix(x.Summary, "member 1 on worker") || !strings.Contains(x.Summary, explanation) {
+		l.t.Errorf("explain says %+v, want %q: %v", x, explanation, err)
+	}
+	first.live(15 * time.Second)
+	if m := l.job(id).Members(); m[0].End != "" || m[1].End != entropy.EndLost {
+		l.t.Errorf("after the lease, the members are %+v", m)
+	}
+}
+
+// announceStop returns the extension that the last of the nodes is told.
+func (l *lab) announceStop(nodes ...*node) (extension time.Duration) {
+	done := make(chan struct{})
+	go func() { l.sys.AnnounceStop(l.t.Context()); close(done) }()
+	l.pass(time.Millisecond)
+	for _, n := range nodes {
+		n.beats++
+		reply, err := l.sys.Heartbeat(n.ctx, entropy.Heartbeat{Incarnation: n.incarnation, Seq: n.beats, Held: n.held})
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		extension = reply.Extend[n.held[0].AssignmentID].D()
+	}
+	<-done
+	return extension
+}
+
+// proves J-16, L-3
+func TestMultiNodeLease(t *testing.T) {
+	for set, want := range map[time.Duration]time.Duration{0: time.Minute, 30 * time.Second: 30 * time.Second} {
+		inLab(t, func(l *lab) {
+			l.setPolicy(func(p *entropy.Policy) { p.MultiNodeLease = entropy.Duration(set) })
+			id, n := l.runningCrew()
+			l.setPolicy(func(p *entropy.Policy) { p.MultiNodeLease = entropy.Duration(time.Second) })
+			l.wantLostAfter(id, n[0], want, "its lease of "+want.String())
+		})
+	}
+}
+
+// proves J-16, L-3: a member trusts its extension to the end, also after later heartbeats and restarts.
+func TestExtendedLeaseIsKept(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id, n := l.runningCrew()
+		if got := l.announceStop(n[:]...); got != 5*time.Minute {
+			t.Fatalf("the extension is %s", got)
+		}
+		l.crash()
+		l.stay(time.Minute, n[:]...)
+		l.crash()
+		l.wantLostAfter(id, n[0], 5*time.Minute, "extended for a restart")
+	})
+}
+
+func TestSilentMemberGetsNoExtension(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id, n := l.runningCrew()
+		l.announceStop(n[0])
+		l.crash()
+		l.wantLostAfter(id, n[0], 55*time.Second, "its lease of 1m")
+	})
+}
+
+func TestUnsavedExtensionIsNotTold(t *testing.T) {
+	inLab(t, func(l *lab) {
+		_, n := l.runningCrew()
+		l.full(true)
+		if got := l.announceStop(n[:]...); got != 0 {
+			t.Errorf("the extension is %s", got)
+		}
+	})
+}
+
+func TestRestoredCopyAssumesAnExtension(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id, n := l.runningCrew()
+		l.configure = func(c *actors.Config) { c.TakenOver = map[entropy.AssignmentID]bool{n[1].held[0].AssignmentID: true} }
+		l.crash()
+		l.wantLostAfter(id, n[0], 6*time.Minute, "extended for a restart")
+	})
+}

@@ -1,0 +1,30 @@
+package fabric
+
+import "context"
+
+// stopAfter returns a context that ends when ctx has ended and announce has returned, or when it is canceled.
+func stopAfter(ctx context.Context, announce func(context.Context)) (context.Context, context.CancelCauseFunc) {
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		announce(later)
+		cancel(context.Cause(ctx))
+	})
+	return later, func(cause error) {
+		stop()
+		cancel(cause)
+	}
+}
+
+// announceStop precedes an orderly stop. A plane of a pair also stops when it is replaced, and must
+// not serve on then; its host announces the end of the process instead.
+func (c *Control) announceStop(ctx context.Context) {
+	if c.cfg.pair == nil {
+		c.system.AnnounceStop(ctx)
+	}
+}
+
+func (h *pairHost) announceStop(ctx context.Context) {
+	if system := h.system.Load(); system != nil {
+		system.AnnounceStop(ctx)
+	}
+}
