@@ -186,7 +186,7 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 	}
 	for _, d := range j.Spec.After {
 		if d.Into != "" && slices.Contains(pruned, d.Job) {
-			return nil, results.Gone(d.Job)
+			return nil, results.Gone(d)
 		}
 	}
 	return pruned, nil

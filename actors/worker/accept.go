@@ -131,6 +131,11 @@ func (s *session) take(as []entropy.Assignment) {
 	space, gone := s.n.hasSpace(), false
 	for i := range as {
 		a := &as[i]
+		if followsPredecessors(&a.Spec) {
+			own := *a
+			s.work.Go(func() { s.takeLikePredecessors(own) })
+			continue
+		}
 		if err := s.n.preflight(a, space); err != nil {
 			refused = append(refused, refusal(a, err, s.n.draining() || outOfResources(err) || entropy.ErrorCode(err) == entropy.CodeUnavailable))
 			continue

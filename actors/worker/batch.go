@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,17 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
 // batches reports whether the node can run jobs that need [entropy.LabelBatch].
-func (n *Node) batches() bool {
+func (n *Node) batches() bool { return n.supervisorHello().Batch }
+
+// supervisorHello returns what the supervisor can do, or nothing if there is none.
+func (n *Node) supervisorHello() (hello supervisor.Hello) {
 	if n.exec == nil {
-		return false
+		return hello
 	}
 	n.exec.mu.Lock()
 	defer n.exec.mu.Unlock()
-	return n.exec.client != nil && n.exec.client.Hello().Batch
+	if n.exec.client == nil {
+		return hello
+	}
+	return n.exec.client.Hello()
 }
 
 // placeBatch lets a batch job run in the submitter's directory if it can, and otherwise leaves it
@@ -43,6 +54,55 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; sbatch --ship sends the directory with the job", b.Dir.Path, err)
 	}
 	return nil
+}
+
+// followsPredecessors reports whether a batch job could run in the submitter's directory or in a
+// copy, and continues the work of other jobs or attempts that had the same choice.
+func followsPredecessors(spec *entropy.JobSpec) bool {
+	return shipped.Is(spec) && !spec.Batch.Copy && len(shipped.Dependencies(spec)) > 0
+}
+
+// takeLikePredecessors takes such a job, and runs it where their files are.
+func (s *session) takeLikePredecessors(a entropy.Assignment) {
+	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
+	defer cancel()
+	results, err := s.n.jobResults(ctx, &a)
+	start, err := startOf(&results, err)
+	if err != nil {
+		s.refuse([]entropy.Refusal{refusal(&a, err, true)})
+		return
+	}
+	start = cmp.Or(start, new(shipped.Start))
+	a.Spec.Batch, a.AckTimeout = new(*a.Spec.Batch), a.AckTimeout/2
+	b := a.Spec.Batch
+	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.reach(&b.Dir, a.Submitter) != nil; !b.Copy {
+		a.Spec.Project = nil
+	}
+	s.take([]entropy.Assignment{a})
+}
+
+// startOf reads the control plane's answer about a copy. It returns nil if that says nothing about it.
+func startOf(results *entropy.JobResults, err error) (start *shipped.Start, _ error) {
+	if entropy.ErrorCode(err) == entropy.CodeInvalid {
+		return &shipped.Start{Problem: entropy.AsError(err).Message}, nil
+	}
+	if err == nil && len(results.Directory) > 0 {
+		err = json.Unmarshal(results.Directory, &start)
+	}
+	return start, err
+}
+
+// planCopy passes that answer on to the supervisor, which fails a job whose files no longer exist.
+// Refusing it would leave it waiting for another worker.
+func (n *Node) planCopy(a *entropy.Assignment, results *entropy.JobResults, err error) error {
+	if !n.supervisorHello().Copies {
+		return err
+	}
+	start, err := startOf(results, err)
+	if start == nil || err != nil {
+		return err
+	}
+	return jobcopy.Start.Write(n.dirOf(a).Path(), start)
 }
 
 // reach returns why a submitter's jobs cannot run in a directory, or nil.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -443,7 +444,7 @@ func (s *session) giveUp(r *result, why string) {
 	x := r.exit
 	x.Files = nil
 	c := &x.Completion
-	if c.Artifacts = nil; c.Outcome == entropy.OutcomeSucceeded {
+	if c.Artifacts = nil; c.Outcome == entropy.OutcomeSucceeded || needsFiles(c) && shipped.Saved(&r.exit.Completion) {
 		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(why), nil
 	} else {
 		c.Notes = append(slices.Clip(c.Notes), "its artifacts were not kept: "+why)

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -112,16 +113,23 @@ func (n *Node) readManifest(ctx context.Context, hash string) ([]byte, error) {
 	return text, err
 }
 
+func (n *Node) jobResults(ctx context.Context, a *entropy.Assignment) (entropy.JobResults, error) {
+	service, ok := n.conf.Service.(entropy.ResultWorkerService)
+	if !ok {
+		return entropy.JobResults{}, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
+	}
+	return service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
+}
+
 // fetchInputLayer returns one layer with a job's input files, input trees and the results that it takes.
 func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
 	var m tree.Manifest
 	m.AddInputs(a.Spec.Inputs)
 	if a.Spec.TakesResults() {
-		service, ok := n.conf.Service.(entropy.ResultWorkerService)
-		if !ok {
-			return "", nil, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
+		results, err := n.jobResults(ctx, a)
+		if shipped.Is(&a.Spec) {
+			err = n.planCopy(a, &results, err)
 		}
-		results, err := service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 		if err != nil {
 			return "", nil, err
 		}

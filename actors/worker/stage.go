@@ -94,6 +94,11 @@ func (s *session) stageAll(r *result) error {
 	return s.leaveOut(r, lost)
 }
 
+// needsFiles reports whether a job would be taken for successful, or would requeue itself in vain, without the files of a result.
+func needsFiles(c *entropy.Completion) bool {
+	return c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonMember || c.Reason == entropy.ReasonPreempt
+}
+
 // leaveOut replaces the exit of a result by one without the files that are lost. A
 // success that needs one of them, or has no room for one, has failed, and running again would not cure that.
 // After a reboot it would: files are not flushed with the exit, so the job counts as interrupted.
@@ -116,7 +121,7 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 		}
 		names[why.Error()] = append(names[why.Error()], a.Name)
 		switch {
-		case c.Outcome != entropy.OutcomeSucceeded:
+		case !needsFiles(c):
 		case errors.Is(why, errAltered) && x.BootID != "" && x.BootID != s.n.conf.bootID:
 			c.Outcome, c.Reason, c.Result, c.ExitCode = entropy.OutcomeStopped, entropy.ReasonContract, nil, nil
 			c.Message = handler.Cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))

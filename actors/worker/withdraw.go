@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
 // An executor can stop what it runs. This file stops an assignment in the phases
@@ -109,9 +110,10 @@ func (n *Node) stop(stops []entropy.StopDirective) {
 }
 
 // unwanted reports whether a stop for this reason is also meant for results. A job
-// that ended before it was to make room, or before its deadline, has ended.
-func unwanted(reason entropy.Reason) bool {
-	return reason == entropy.ReasonCancel || reason == entropy.ReasonSuperseded
+// that ended before it was to make room, or before its deadline, has ended. A shipped
+// directory outlasts a cancel.
+func unwanted(reason entropy.Reason, x *spool.Exit) bool {
+	return reason == entropy.ReasonCancel && !shipped.Saved(&x.Completion) || reason == entropy.ReasonSuperseded
 }
 
 // withdraw marks results that nobody wants any more, interrupts their upload, and
@@ -121,7 +123,7 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 	defer o.mu.Unlock()
 	for _, s := range stops {
 		r := o.tracked[s.AssignmentID]
-		if r == nil || r.withdrawn != "" || !unwanted(s.Reason) || r.exit.Completion.Outcome == entropy.OutcomeStopped {
+		if r == nil || r.withdrawn != "" || !unwanted(s.Reason, &r.exit) || r.exit.Completion.Outcome == entropy.OutcomeStopped {
 			continue
 		}
 		r.withdrawn = s.Reason
@@ -211,5 +213,5 @@ func (s *session) finishStopped() {
 
 // over reports whether nobody waits for more than the word that an attempt ended.
 func over(x *spool.Exit) bool {
-	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason)
+	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason, x)
 }

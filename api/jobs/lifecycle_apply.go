@@ -213,8 +213,8 @@ func (j *Job) applyAssigned(e *JobEvent) {
 		Resources: a.Resources, GPUs: a.GPUs, Members: a.Members, Waited: a.Waited})
 	if len(j.Attempts) > MaxAttemptsKept {
 		oldest := 0
-		if j.Attempts[0].AssignmentID == j.LastAcked { // it may still come back
-			oldest = 1
+		for j.Attempts[oldest].AssignmentID == j.LastAcked || j.hasDirectory(oldest) { // the first may still come back
+			oldest++
 		}
 		j.Attempts = slices.Delete(j.Attempts, oldest, oldest+1)
 	}

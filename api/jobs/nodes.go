@@ -360,6 +360,7 @@ func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
 	if j.Spec.Batch != nil {
 		a.Number, a.Restarts = j.Number, j.restarts()
+		a.Spec.After = j.assignedDependencies()
 	}
 	if members := j.Members(); len(members) > 0 {
 		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"slices"
 	"strings"
@@ -147,6 +148,8 @@ func (s *JobSpec) validateSetup(bad plain.Report) {
 // JobResults are the artifacts of the jobs that an assignment takes as inputs.
 type JobResults struct {
 	Inputs []Input `json:"inputs"`
+	// Directory tells the worker of a batch job how to restore its copy from the inputs. The format is internal.
+	Directory json.RawMessage `json:"directory,omitempty"`
 }
 
 // ResultWorkerService gives a worker the inputs that come from other jobs. A Client implements it.

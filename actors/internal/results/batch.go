@@ -1,119 +1,209 @@
 package results
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"fmt"
+	"io"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// batchMerge gives a batch job in a copy the files that a shared directory would hold after its
-// dependencies: for each name, the version that was written last. Each job's files include those
-// that it got this way, so that they pass down a chain.
-type batchMerge struct {
-	service *Service
-	files   map[entropy.JobID]map[string]entropy.Artifact
-	sources map[entropy.JobID][]resultSource
+// The files that lost a conflict are put into a job's directory up to these limits.
+const (
+	maxAsideFiles = 1000
+	maxAsideBytes = 256 << 20
+)
+
+// directory works out what the copy of a batch job starts with.
+type directory struct {
+	*Service
+	job   *entropy.Job
+	merge shipped.Merge
+	start shipped.Start
 }
 
-// mergedResults returns the files that the worker merges into a batch job's copy.
-func (s *Service) mergedResults(ctx context.Context, j *entropy.Job) ([]resultSource, error) {
-	m := batchMerge{s, map[entropy.JobID]map[string]entropy.Artifact{}, map[entropy.JobID][]resultSource{}}
-	sources, err := m.sourcesOf(ctx, j)
-	if err != nil || len(sources) == 0 {
-		return nil, err
+// batchResults returns the files of an earlier attempt of a batch job, or else those of its dependencies.
+func (s *Service) batchResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results entropy.JobResults, err error) {
+	assignment := j.AssignmentOf(id)
+	from := shipped.Dependencies(&assignment.Spec)
+	if len(from) == 0 {
+		return results, nil
 	}
-	shipped, err := s.shippedFiles(j)
+	d := &directory{Service: s, job: j}
+	d.merge.Store = d
+	if err := d.load(ctx); err != nil {
+		return results, err
+	}
+	dir := slurm.ResultRoot(from[0].Into)
+	results.Inputs = []entropy.Input{{Path: dir, Dir: true}}
+	for _, e := range d.start.Entries {
+		if a := e.Source; a != nil && len(s.store.Missing([]string{a.SHA256})) > 0 {
+			return results, d.gone(ctx, a.Job)
+		} else if a != nil {
+			results.Inputs = append(results.Inputs, entropy.Input{Path: dir + "/" + e.Path, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
+		}
+	}
+	results.Directory, err = json.Marshal(d.start)
+	return results, err
+}
+
+func (d *directory) load(ctx context.Context) (err error) {
+	saved, lost := shipped.LastSaved(d.job)
+	if d.start.InPlace = shipped.RanInPlace(d.job); lost != nil {
+		d.start.Lost = fmt.Sprintf("attempt %d on worker %s ended without saving its files", lost.Number, lost.WorkerID)
+	}
+	if saved != nil {
+		d.start.SavedAt, d.start.InCopy = *saved.EndedAt, true
+		err = d.merge.AddAttempt(ctx, d.job, saved)
+	} else {
+		d.merge.Skip(d.job.Parent()) // its files are in the project, unless it is a dependency
+		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx))
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	latest := map[string]*entropy.Job{}
-	for _, source := range sources {
-		for _, a := range source.files {
-			other := latest[a.Name]
-			switch sum, has := shipped[a.Name]; {
-			case has && sum != a.Replaces: // the user has changed or fetched it since
-			case other == nil:
-				latest[a.Name] = source.job
-			case m.files[other.ID][a.Name].SHA256 != a.SHA256 &&
-				endedAfter(m.writer(ctx, source.job, a), m.writer(ctx, other, m.files[other.ID][a.Name])):
-				latest[a.Name] = source.job
-			}
-		}
+	state, losers := d.merge.Result()
+	d.start.State, d.start.Notes = state, append(d.start.Notes, d.merge.Notes...)
+	d.keepAside(losers)
+	if saved == nil && d.job.Spec.Project != nil {
+		return d.yieldToProject()
 	}
-	merged := slices.Clone(sources)
-	for i, source := range merged {
-		merged[i].files = slices.DeleteFunc(slices.Clone(source.files), func(a entropy.Artifact) bool { return latest[a.Name] != source.job })
-	}
-	return merged, nil
+	return nil
 }
 
-// sourcesOf returns the dependencies whose files a job gets, also those that did not succeed.
-func (m *batchMerge) sourcesOf(ctx context.Context, j *entropy.Job) (all []resultSource, err error) {
-	if known, ok := m.sources[j.ID]; ok {
-		return known, nil
-	}
-	for _, d := range j.Spec.After {
-		if slurm.ResultDepth(d.Into) == 0 {
-			continue
-		}
-		sources, err := m.service.resultSources(ctx, j.TenantName(), d)
+func (d *directory) addDependencies(ctx context.Context) error {
+	var unseen *entropy.Job // it changed the submitter's directory after that was shipped
+	for _, dependency := range shipped.Dependencies(&d.job.Spec) {
+		jobs, err := d.Jobs(ctx, dependency)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		all = append(all, sources...)
-	}
-	for i := range all {
-		source := &all[i]
-		if source.job.State != entropy.Succeeded {
-			if source.job, err = m.service.jobs.Find(ctx, source.job.ID); err != nil { // a listing has no attempts
-				return nil, err
+		for _, up := range jobs {
+			if up.FilesDeletedAt != nil {
+				return d.gone(ctx, dependency.Job)
 			}
-			if last := source.job.LastAttempt(); last != nil {
-				source.files = last.Artifacts
+			if shipped.RanInPlace(up) && up.FinishedAt != nil && up.FinishedAt.After(d.job.CreatedAt) {
+				unseen, d.start.InPlace = up, true
+			}
+			saved, _ := shipped.LastSaved(up)
+			d.start.InCopy = d.start.InCopy || saved != nil
+			if err := d.merge.Add(ctx, up); err != nil {
+				return err
 			}
 		}
-		byName := make(map[string]entropy.Artifact, len(source.files))
-		for _, a := range source.files {
-			byName[a.Name] = a
+	}
+	if b := d.job.Spec.Batch; unseen != nil && (d.start.InCopy || b != nil && b.Copy) {
+		return entropy.Errorf(entropy.CodeInvalid, "job %s ran in the directory itself, so a copy lacks its files; "+
+			"fetch the other dependencies with entropy slurm fetch, and submit this job again", shipped.Name(unseen))
+	}
+	return nil
+}
+
+// addRetried adds the files of the job that this one runs again, which a shared directory would have too.
+func (d *directory) addRetried(ctx context.Context) error {
+	if d.job.Spec.RetryOf == "" {
+		return nil
+	}
+	old, err := d.jobs.Find(ctx, d.job.Spec.RetryOf)
+	switch {
+	case err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound:
+		return err
+	case err != nil || old.TenantName() != d.job.TenantName() || old.Number > d.job.Number || old.FilesDeletedAt != nil:
+		d.start.Notes = append(d.start.Notes, "the files of the job that this one retries were deleted, so it starts without them")
+		return nil
+	}
+	if saved, _ := shipped.LastSaved(old); saved != nil {
+		d.start.SavedAt, d.start.InCopy = *saved.EndedAt, true
+	} else if len(old.Attempts) == 0 { // its dependencies may have been replaced
+		return nil
+	}
+	d.start.InPlace = d.start.InPlace || shipped.RanInPlace(old)
+	return d.merge.Add(ctx, old)
+}
+
+func (d *directory) keepAside(losers []shipped.Entry) {
+	var size int64
+	for i, e := range losers {
+		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
+			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf("%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",
+				human.Count(len(losers)-i, "version"), e.Source.Name, e.Source.Job))
+			return
 		}
-		m.files[source.job.ID] = byName
+		d.start.Entries = append(d.start.Entries, e)
 	}
-	m.sources[j.ID] = all
-	return all, nil
 }
 
-// writer returns the job that wrote a file of j: j itself, or the earliest dependency that had it.
-func (m *batchMerge) writer(ctx context.Context, j *entropy.Job, a entropy.Artifact) *entropy.Job {
-	sources, _ := m.sourcesOf(ctx, j) // if they were pruned, j is the earliest that is known
-	for _, source := range sources {
-		if m.files[source.job.ID][a.Name].SHA256 == a.SHA256 {
-			return m.writer(ctx, source.job, a)
+// yieldToProject leaves out the changes that the project already has, and those to files that the submitter has changed.
+func (d *directory) yieldToProject() error {
+	manifest, err := tree.Stored(d.store, d.job.Spec.Project.SHA256)
+	if err != nil {
+		return err
+	}
+	project := shipped.Index{}
+	project.AddTree(manifest)
+	var changed []string
+	d.start.Entries = slices.DeleteFunc(d.start.Entries, func(e shipped.Entry) bool {
+		own := project[e.Path]
+		switch {
+		case own != nil && own.Version() == e.Version():
+			return true
+		case own == nil || e.Supersedes(own):
+			return false
 		}
+		changed = append(changed, fmt.Sprintf("%s (job %s)", e.Path, e.Writer))
+		return true
+	})
+	if len(changed) > 0 {
+		d.start.Notes = append(d.start.Notes, "the submitted version is used, and not that of an earlier job, for "+human.Some(changed, 5))
 	}
-	return j
+	return nil
 }
 
-func endedAfter(x, y *entropy.Job) bool {
-	return x.FinishedAt != nil && y.FinishedAt != nil && x.FinishedAt.After(*y.FinishedAt)
-}
-
-// shippedFiles returns the hashes of the files in a job's project, by path.
-func (s *Service) shippedFiles(j *entropy.Job) (map[string]string, error) {
-	if j.Spec.Project == nil {
-		return nil, nil
+// Jobs implements shipped.Store.
+func (d *directory) Jobs(ctx context.Context, dependency entropy.Dependency) (jobs []*entropy.Job, err error) {
+	sources, err := d.resultSources(ctx, d.job.TenantName(), dependency)
+	if entropy.ErrorCode(err) == entropy.CodeInvalid {
+		return nil, d.gone(ctx, dependency.Job)
 	}
-	manifest, err := tree.Stored(s.store, j.Spec.Project.SHA256)
+	for i := 0; i < len(sources) && err == nil; i++ {
+		j := sources[i].job
+		if j.State != entropy.Succeeded {
+			j, err = d.jobs.Find(ctx, j.ID) // a listing has only one attempt
+		}
+		jobs = append(jobs, j)
+	}
 	if err != nil {
 		return nil, err
 	}
-	files := make(map[string]string, len(manifest.Entries))
-	for _, e := range manifest.Entries {
-		if e.Kind == tree.File {
-			files[e.Path] = e.SHA256
-		}
+	return jobs, nil
+}
+
+// Open implements shipped.Store.
+func (d *directory) Open(ctx context.Context, file *shipped.Source) (io.ReadCloser, error) {
+	r, _, err := d.store.Open(file.SHA256)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		err = d.gone(ctx, file.Job)
 	}
-	return files, nil
+	return r, err
+}
+
+// gone is [Gone] in the terms of sbatch.
+func (d *directory) gone(ctx context.Context, id entropy.JobID) error {
+	name := string(id)
+	if j, err := d.jobs.Find(ctx, id); err == nil && j.TenantName() == d.job.TenantName() {
+		name = shipped.Name(j)
+	}
+	return filesGone(name)
+}
+
+func filesGone(job string) error {
+	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which were deleted or pruned; "+
+		"submit both jobs again with sbatch, or only this one without --dependency if you have fetched the files", job)
 }

@@ -32,7 +32,8 @@ func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results en
 	if err != nil {
 		return results, err
 	}
-	sources, err := s.mergedResults(ctx, j)
+	var sources []resultSource
+	results, err = s.batchResults(ctx, j, held.AssignmentID)
 	for i := 0; i < len(j.Spec.After) && err == nil; i++ {
 		d := j.Spec.After[i]
 		if d.Into != "" {
@@ -61,7 +62,14 @@ type resultSource struct {
 }
 
 // Gone returns the error for a dependency whose results no longer exist.
-func Gone(id entropy.JobID) error {
+func Gone(d entropy.Dependency) error {
+	if slurm.ResultDepth(d.Into) > 0 {
+		return filesGone(string(d.Job))
+	}
+	return gone(d.Job)
+}
+
+func gone(id entropy.JobID) error {
 	return entropy.Errorf(entropy.CodeInvalid, "the results of job %s are an input, but they were deleted or pruned; "+
 		"submit that job again, and give the new ID to --input-from", id)
 }
@@ -71,7 +79,7 @@ func Gone(id entropy.JobID) error {
 func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.Dependency) (sources []resultSource, err error) {
 	defer func() {
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
-			err = Gone(d.Job)
+			err = gone(d.Job)
 		}
 	}()
 	source, err := s.jobs.Find(ctx, d.Job)
@@ -79,7 +87,7 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		return nil, err
 	}
 	if source.TenantName() != tenant {
-		return nil, Gone(d.Job)
+		return nil, gone(d.Job)
 	}
 	if source.Array == nil {
 		return []resultSource{{source, d.Into, source.Artifacts}}, nil
@@ -91,7 +99,7 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		}
 		// Earlier releases let anybody set the label, and a newer array may have the ID of the pruned original.
 		if source.Array == nil || source.TenantName() != tenant || rights.Newer(source, retry) {
-			return nil, Gone(d.Job)
+			return nil, gone(d.Job)
 		}
 	}
 	retries, err := s.jobs.RetriesOf(ctx, source)
@@ -101,7 +109,7 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 	members, err := s.jobs.FollowedMembers(ctx, source, retries, nil)
 	preferRetry(members, retries, d.Job)
 	if err == nil && d.On != entropy.OnEnd && len(members) < source.Array.Count {
-		err = Gone(source.ID)
+		err = gone(source.ID)
 	}
 	for i := 0; i < len(members) && err == nil; i++ {
 		switch m := members[i]; {
@@ -130,7 +138,7 @@ func preferRetry(members []jobdir.Member, retries []*entropy.Job, array entropy.
 func (s *Service) appendArtifacts(inputs []entropy.Input, source resultSource) ([]entropy.Input, error) {
 	j := source.job
 	if j.FilesDeletedAt != nil {
-		return nil, Gone(j.ID)
+		return nil, gone(j.ID)
 	}
 	if len(inputs)+len(source.files) > entropy.MaxTreeEntries {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the results that the job takes as inputs have more than %d files; "+
@@ -138,7 +146,7 @@ func (s *Service) appendArtifacts(inputs []entropy.Input, source resultSource) (
 	}
 	for _, a := range source.files {
 		if len(s.store.Missing([]string{a.SHA256})) > 0 {
-			return nil, Gone(j.ID)
+			return nil, gone(j.ID)
 		}
 		inputs = append(inputs, entropy.Input{Path: source.dir + "/" + a.Name, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
 	}

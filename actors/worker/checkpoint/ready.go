@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -101,6 +102,7 @@ func (d Dir) take(name string) error {
 // taken returns the name of the entry that was taken and is not saved yet, or "".
 func (d Dir) taken() string {
 	list, err := os.ReadDir(d.entry())
+	list = slices.DeleteFunc(list, func(e fs.DirEntry) bool { return e.Name() == shipped.InCheckpoint })
 	if err != nil || len(list) == 0 {
 		return ""
 	}

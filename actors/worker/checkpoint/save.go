@@ -98,7 +98,14 @@ func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, fina
 	if name == "" || err != nil {
 		return Nothing, err
 	}
-	if err = s.save(ctx, remote, name); err == nil {
+	var partial error
+	if !final { // otherwise the directory is among the attempt's artifacts
+		partial = s.conf.Dir.addDirectory(name, s.settings.MaxSize)
+	}
+	if err = s.save(ctx, remote, name); err == nil && partial != nil {
+		_ = s.refuse(ctx, remote, name, "it was saved without the shipped directory: "+partial.Error()) // the status says so too
+		s.say("saved %s as %d, without the shipped directory: %v", name, s.base.Seq, partial)
+	} else if err == nil {
 		s.say("saved %s as %d", name, s.base.Seq)
 	}
 	return s.conclude(ctx, remote, name, err)

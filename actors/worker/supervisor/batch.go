@@ -257,7 +257,7 @@ func (r *run) mayUse(dir string, access uint32) bool {
 }
 
 // mergeResults moves the files that the job's dependencies wrote into its copy of the directory,
-// where a shared directory would have them.
+// if the control plane is of an earlier release. Otherwise restoreCopy has done that.
 func (r *run) mergeResults(c *entropy.Completion) error {
 	root, err := os.OpenRoot(r.workdir())
 	if err != nil {

@@ -64,6 +64,9 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 			return err
 		}
 	}
+	for i := 0; r.copy != nil && i < len(r.copy.notes); i++ {
+		f.say("entropy: warning: " + r.copy.notes[i] + "\n")
+	}
 	return nil
 }
 

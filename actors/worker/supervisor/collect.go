@@ -36,7 +36,9 @@ func (r *run) collect(x *spool.Exit) {
 	}
 	if r.plan.InWorkdir && (len(spec.Artifacts) > 0 || w.Written) {
 		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
+		w.Given = append(w.Given, r.inherited()...)
 	}
+	r.rescueStrays(&x.Completion)
 	if r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
 	}
@@ -47,9 +49,11 @@ func (r *run) collect(x *spool.Exit) {
 	defer r.e.reading.Delete(r.item.Assignment.AssignmentID)
 	err := r.item.As.Do(func() error { return workspace.Gather(ctx, x, spec, w) })
 	r.noteReader(x)
-	if err != nil && ctx.Err() == nil {
+	if err == nil {
+		r.saveCopy(ctx, x)
+	} else if ctx.Err() == nil {
 		r.broken(&x.Completion, err)
-	} else if err != nil {
+	} else {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped,

@@ -71,6 +71,8 @@ type Hello struct {
 	Trees bool `json:"trees,omitempty"` // it follows the plan in a workspace
 	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch
 
+	Copies bool `json:"copies,omitempty"` // it restores and saves the state of a shipped directory
+
 	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
 	// pointers so that Hello stays comparable.
 	Terms *map[entropy.AssignmentID]Terms `json:"terms,omitempty"`

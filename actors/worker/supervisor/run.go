@@ -36,8 +36,9 @@ type run struct {
 
 	shared string // a name that the working directories of all members have; "" for none
 
-	console *console // nil: no client stays with it
-	batch   *batch   // nil: it is no batch job; set under mu
+	console *console   // nil: no client stays with it
+	batch   *batch     // nil: it is no batch job; set under mu
+	copy    *batchCopy // nil: it saves no state of a shipped directory
 
 	plan    workspace.Plan
 	placed  time.Time // see workspace.Wanted.Placed
@@ -163,6 +164,9 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case r.item.Stopped != "":
 		c.Outcome, c.Reason = stopped(r.item.Stopped), r.item.Stopped
 		return
+	case errors.As(err, new(noDirectory)):
+		failDirectory(c, err.Error())
+		return
 	case r.batch != nil && r.batch.orphaned():
 		failOrphan(c)
 		return
@@ -216,6 +220,9 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	if err == nil {
 		err = r.stampProject()
+	}
+	if err == nil {
+		err = r.restoreCopy(&x.Completion)
 	}
 	if err == nil {
 		err = r.beginBatch(b, &x.Completion)

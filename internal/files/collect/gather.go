@@ -20,10 +20,13 @@ const maxCanceled = 16 << 20
 //
 // An error means that ctx ended. The completion is then as it was, and says nothing of files.
 func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w Wanted) ([]File, error) {
-	if !leaves(spec, c) && (!w.Written || c.Reason != entropy.ReasonPreempt) {
+	if !leaves(spec, c) && (!w.Written || !SavesCopy(spec, c)) {
 		return nil, nil
 	}
 	w.Globs, w.Failed = spec.Artifacts, c.Outcome != entropy.OutcomeSucceeded
+	if w.Written && !leaves(spec, c) { // the job goes on with these files, so all must be kept
+		w.Globs, w.Failed = nil, false
+	}
 	if c.Reason == entropy.ReasonCancel && !w.Written {
 		w.MaxBytes = maxCanceled
 	}
@@ -67,6 +70,11 @@ func leaves(spec *entropy.JobSpec, c *entropy.Completion) bool {
 		return c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonDeadline
 	}
 	return true
+}
+
+// SavesCopy reports whether the files of a batch job's copy are kept after a run that ended so.
+func SavesCopy(spec *entropy.JobSpec, c *entropy.Completion) bool {
+	return leaves(spec, c) || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
 }
 
 // markReplaced records in each artifact the hash of the given file with the same name.

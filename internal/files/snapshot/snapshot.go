@@ -35,6 +35,8 @@ type Options struct {
 	CacheDir string
 	// JobOutput has the output files of the calling job, which a project leaves out.
 	JobOutput []fs.FileInfo
+	// NoIgnoreFiles includes what the ignore files of a project exclude.
+	NoIgnoreFiles bool
 
 	limit int // of entries, for tests
 }
@@ -108,7 +110,7 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	}
 	w := &walker{Snapshot: &Snapshot{Dir: abs, hashes: newHashCache(o.CacheDir, root)}, ctx: ctx, options: o, project: project, chosen: map[string]bool{}}
 	top := place{local: root, root: root}
-	if project {
+	if project && !o.NoIgnoreFiles {
 		if top.rules, w.prefix, err = inheritedRules(root); err != nil {
 			return nil, err
 		}

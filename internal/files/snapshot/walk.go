@@ -50,7 +50,7 @@ func (w *walker) walk(at place) (err error) {
 	if err != nil {
 		return err
 	}
-	if w.project && slices.ContainsFunc(list, func(d fs.DirEntry) bool { return slices.Contains(ignoreFiles, d.Name()) }) {
+	if w.project && !w.options.NoIgnoreFiles && slices.ContainsFunc(list, func(d fs.DirEntry) bool { return slices.Contains(ignoreFiles, d.Name()) }) {
 		if at.rules, err = at.rules.withDir(at.local, w.prefix+at.path); err != nil {
 			return err
 		}

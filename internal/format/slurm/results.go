@@ -34,3 +34,6 @@ func ResultDepth(dir string) int {
 	}
 	return 0
 }
+
+// ResultRoot returns where in a directory from [ResultDir] the combined files of all dependencies are put.
+func ResultRoot(dir string) string { return dir + strings.Repeat("/0", ResultDepth(dir)-1) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 
@@ -63,14 +64,20 @@ type attemptFlags struct {
 // jobFiles lists one job's artifacts.
 type jobFiles struct {
 	job     entropy.JobID
-	ref     string // how a hint names the job
-	folder  string // below the directory to write to; "" for the only job
-	attempt int    // 0: they are the job's result
+	ref     string            // how a hint names the job
+	folder  string            // below the directory to write to; "" for the only job
+	paths   map[string]string // by name, where files go instead of the folder
+	attempt int               // 0: they are the job's result
 	files   []entropy.Artifact
 	notes   []string // of its last attempt, such as the files that were left out
 	deleted bool
 	retried bool // it is a member of an array that ran more than once
 	chosen  bool // they are not all that it left
+}
+
+// pathOf returns where a file goes, below the directory to write to.
+func (l *jobFiles) pathOf(name string) string {
+	return filepath.Join(l.folder, filepath.FromSlash(cmp.Or(l.paths[name], name)))
 }
 
 // leavingOf returns what a job left: its result, or the files of an attempt. Of a

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
 // maxTraced bounds the dependencies that explain looks up for one job.
@@ -56,7 +57,10 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 // lostDirectory reports whether a batch job failed because its directory ended with another job's
 // attempt. A retry would need the same directory. Only the worker's message tells these failures apart.
 func lostDirectory(j *entropy.Job) bool {
-	return j.Spec.Batch != nil && j.Spec.Project == nil && (strings.Contains(j.Message, "working directory was deleted") ||
+	if shipped.Is(&j.Spec) {
+		return j.Reason == entropy.ReasonArtifact && j.ExitCode == nil && j.Signal == "" // it could not get its dependencies' files
+	}
+	return j.Spec.Batch != nil && (strings.Contains(j.Message, "working directory was deleted") ||
 		j.Parent() != "" && strings.Contains(j.Message, "does not have that directory"))
 }
 

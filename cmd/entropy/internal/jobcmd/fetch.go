@@ -214,7 +214,7 @@ func broken(name string, err error) error {
 // deliver queues a file to be told of once it is written.
 func (f *fetcher) deliver(l *jobFiles, at int) *arrival {
 	file := l.files[at]
-	w := &arrival{file: file, path: filepath.Join(l.folder, filepath.FromSlash(file.Name)), done: make(chan error, 1)}
+	w := &arrival{file: file, path: l.pathOf(file.Name), done: make(chan error, 1)}
 	select {
 	case f.written <- w:
 	default: // tell may be waiting for an unflushed file
@@ -231,7 +231,7 @@ func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 	if file.Size > smallFile {
 		f.flush()
 		from := &source{r: content, bar: f.bar}
-		err := f.write(l.folder, file, from, "")
+		err := f.write(l.pathOf(file.Name), file, from, "")
 		if from.err != nil {
 			return broken(file.Name, from.err)
 		}
@@ -246,7 +246,7 @@ func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 	}
 	w := f.deliver(l, at)
 	f.bar.Add(1, size)
-	d, err := f.writeDraft(l.folder, file, &f.small, "")
+	d, err := f.writeDraft(l.pathOf(file.Name), file, &f.small, "")
 	if err != nil {
 		w.done <- err
 		return nil

@@ -1,119 +1,147 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
-	"io"
+	"errors"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
-	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// FetchBatch downloads the files of a job, or of an array's members, into one directory.
+// FetchBatch downloads the directory as a job, or the members of an array, left it.
 func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
-	all, err := listFiles(ctx, a, service, j, attemptFlags{})
+	store := batchStore{a, service}
+	jobs, err := store.current(ctx, j)
 	if err != nil {
 		return err
 	}
-	var wanted []jobFiles
-	taken := map[string]string{} // by name, the hash of what the directory will have
-	inherited := sync.OnceValue(func() map[version]bool { return inheritedVersions(ctx, a, service, j) })
-	for _, l := range all {
-		for _, note := range l.notes {
-			a.Notef("job %s: %s", l.ref, cli.Printable(note))
-		}
-		own, aside := l, l
-		own.folder, aside.folder, own.files, aside.files = "", "slurm-"+l.ref+".files", nil, nil
-		for _, file := range l.files {
-			sum, known := taken[file.Name]
-			if !known {
-				sum = localVersion(ctx, dir, &file, l.files)
-			}
-			if !known && sum != "" && sum != file.SHA256 && inherited()[version{file.Name, sum}] {
-				sum = ""
-			}
-			switch taken[file.Name] = sum; sum {
-			case "":
-				own.files, taken[file.Name] = append(own.files, file), file.SHA256
-			case file.SHA256:
-			default:
-				aside.files = append(aside.files, file)
-			}
-		}
-		own.chosen, aside.chosen = len(own.files) < len(l.files), true
-		if wanted = append(wanted, own, aside); len(aside.files) > 0 {
-			a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; they are in %s",
-				human.Count(len(aside.files), "file"), l.ref, cli.Printable(aside.files[0].Name), cli.Printable(filepath.Join(dir, aside.folder)))
+	merged, err := store.merge(ctx, jobs)
+	if err != nil {
+		return err
+	}
+	state, losers := merged.Result()
+	noteFiles(a, jobs, slices.Concat(merged.Notes, state.Conflicts))
+	if len(jobs) == 1 && shipped.RanInPlace(jobs[0]) {
+		a.Notef("job %s ran in the directory itself, so there is nothing to fetch", cli.JobRef(j))
+	}
+	if j.Array != nil {
+		succeeded := slices.DeleteFunc(slices.Clone(jobs), func(m *entropy.Job) bool { return m.State != entropy.Succeeded })
+		if n := j.Array.Count - len(succeeded); n > 0 {
+			a.Notef("warning: %d of %d members have not succeeded or were pruned; see: entropy job %s", n, j.Array.Count, cli.JobRef(j))
 		}
 	}
-	if last := j.LastAttempt(); j.State == entropy.Failed && j.Reason == entropy.ReasonLost && last != nil {
-		a.Notef("warning: the files of job %s were lost with its worker %s", cli.JobRef(j), last.WorkerID)
-	} else if last != nil && last.StartedAt != nil && j.Spec.Batch.Copy && j.Array == nil && len(all[0].files) == 0 {
-		a.Notef("warning: job %s left no files; entropy job %[1]s shows how it ended", cli.JobRef(j))
-	}
-	return fetch(ctx, a, service, dir, wanted)
+	return fetchEntries(ctx, store, cli.JobRef(j), dir, slices.Concat(state.Entries, losers, merged.Members), losers)
 }
 
-// localVersion returns the hash of a local file that is to stay, or "" if the job's file may take
-// its place: there is none, or it is the one that was shipped. All are the job's files.
-func localVersion(ctx context.Context, dir string, file *entropy.Artifact, all []entropy.Artifact) string {
-	const other = "other"
-	local := filepath.Join(dir, filepath.FromSlash(file.Name))
-	info, err := os.Stat(local)
-	switch {
-	case err != nil:
-		return ""
-	case !info.Mode().IsRegular():
-		return other
-	}
-	if target, err := os.Readlink(local); err == nil { // the job's link came back as a copy of its target
-		name := path.Join(path.Dir(file.Name), filepath.ToSlash(target))
-		if slices.ContainsFunc(all, func(a entropy.Artifact) bool { return a.Name == name && a.SHA256 == file.SHA256 }) {
-			return file.SHA256
+// fetchEntries writes entries to dir. It overwrites only the versions that they replace, and the losers of conflicts.
+func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
+	a := store.a
+	var files, others []shipped.Entry
+	var aside []string
+	taken := map[string]bool{}
+	for _, e := range entries {
+		local := localEntry(ctx, dir, e.Path)
+		switch {
+		case e.Kind == shipped.Gone || taken[e.Path] || local != nil && local.Version() == e.Version():
+		case local == nil || local.Kind != tree.Dir && (e.Supersedes(local) || isKept(losers, local)):
+			if e.Kind == tree.File {
+				files = append(files, e)
+			} else {
+				others = append(others, e)
+			}
+		case e.Kind == tree.File:
+			moved := e
+			moved.Path = e.AsidePath()
+			files, aside = append(files, moved), append(aside, e.Path, moved.Path)
+		case e.Kind == tree.Link:
+			a.Notef("warning: %s was not replaced by the job's link to %s", cli.Printable(e.Path), cli.Printable(e.Target))
 		}
+		taken[e.Path] = true
 	}
-	sum, err := snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir())
-	switch {
-	case err != nil:
-		return other
-	case sum == file.Replaces && sum != file.SHA256:
-		return ""
+	if len(aside) > 0 {
+		a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; see %s",
+			human.Count(len(aside)/2, "file"), ref, cli.Printable(aside[0]), cli.Printable(filepath.Join(dir, aside[1])))
 	}
-	return sum
+	return errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files)))
 }
 
-// version is one content of a file.
-type version struct{ name, sha256 string }
+// isKept reports whether a local file is one of the versions that lost a conflict.
+func isKept(losers []shipped.Entry, local *shipped.Entry) bool {
+	return slices.ContainsFunc(losers, func(e shipped.Entry) bool { return e.SHA256 == local.SHA256 && e.Source.Name == local.Path })
+}
 
-// inheritedVersions returns the files that a job's dependencies, and theirs, passed on to it.
-// Its own files supersede them. A dependency that cannot be read is left out, so its files stay.
-func inheritedVersions(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) map[version]bool {
-	quiet := *a
-	quiet.Stderr = io.Discard
-	versions, seen := map[version]bool{}, map[entropy.JobID]bool{}
-	for todo := slices.Clone(j.Spec.After); len(todo) > 0; todo = todo[1:] {
-		if slurm.ResultDepth(todo[0].Into) == 0 || seen[todo[0].Job] {
-			continue
-		}
-		seen[todo[0].Job] = true
-		up, err := service.Job(ctx, todo[0].Job)
-		if err != nil {
-			continue
-		}
-		todo = append(todo, up.Spec.After...)
-		left, _ := listFiles(ctx, &quiet, service, up, attemptFlags{})
-		for _, l := range left {
-			for _, file := range l.files {
-				versions[version{file.Name, file.SHA256}] = true
-			}
+// localEntry describes what a directory has at a path, or returns nil if it has nothing.
+func localEntry(ctx context.Context, dir, name string) *shipped.Entry {
+	local := filepath.Join(dir, filepath.FromSlash(name))
+	info, err := os.Lstat(local)
+	if err != nil {
+		return nil
+	}
+	e := &shipped.Entry{Kind: tree.File, Path: name}
+	switch info.Mode().Type() { // what cannot be read matches no version, and stays
+	case os.ModeDir:
+		e.Kind = tree.Dir
+	case os.ModeSymlink:
+		e.Kind = tree.Link
+		e.Target, _ = os.Readlink(local)
+	case 0:
+		e.SHA256, _ = snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir())
+	}
+	return e
+}
+
+// makeDirsAndLinks creates directories, and the links that stay inside dir. The job's notes name the other links.
+func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, e := range entries {
+		name := filepath.FromSlash(e.Path)
+		if e.Kind == tree.Dir {
+			_ = root.Remove(name) // the file or link that it replaces, if any
+			err = cmp.Or(err, root.MkdirAll(name, 0o755))
+		} else if !path.IsAbs(e.Target) && filepath.IsLocal(path.Join(path.Dir(e.Path), e.Target)) {
+			_ = root.Remove(name) // likewise
+			err = cmp.Or(err, root.MkdirAll(filepath.Dir(name), 0o755), root.Symlink(filepath.FromSlash(e.Target), name))
 		}
 	}
-	return versions
+	return err
+}
+
+// downloads groups files by the job that has them. A file that goes to two paths is in two groups.
+func downloads(files []shipped.Entry) (all []jobFiles) {
+	slices.SortStableFunc(files, func(a, b shipped.Entry) int {
+		return cmp.Or(cmp.Compare(a.Source.Job, b.Source.Job), cmp.Compare(a.Source.Index, b.Source.Index))
+	})
+	var again []shipped.Entry
+	for _, e := range files {
+		from := e.Source
+		if len(all) == 0 || all[len(all)-1].job != from.Job {
+			all = append(all, jobFiles{job: from.Job, attempt: from.Attempt, paths: map[string]string{}})
+		}
+		if l := &all[len(all)-1]; l.paths[from.Name] == "" {
+			l.chosen = l.chosen || from.Index != len(l.files)
+			l.files, l.paths[from.Name] = append(l.files, from.Artifact), e.Path
+		} else if l.paths[from.Name] != e.Path {
+			again = append(again, e)
+		}
+	}
+	if len(again) > 0 {
+		all = append(all, downloads(again)...)
+	}
+	return all
 }

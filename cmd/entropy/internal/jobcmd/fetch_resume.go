@@ -27,7 +27,7 @@ func (f *fetcher) mayResume(l *jobFiles, at int) bool {
 	if file.Size < resumableFile || f.fresh == file || !entropy.ValidSHA256(file.SHA256) {
 		return false
 	}
-	name := filepath.Join(l.folder, filepath.FromSlash(file.Name))
+	name := l.pathOf(file.Name)
 	if info, err := f.root.Lstat(name); err == nil && info.Mode().IsRegular() && info.Size() == file.Size {
 		return true
 	}
@@ -38,7 +38,7 @@ func (f *fetcher) mayResume(l *jobFiles, at int) bool {
 // resume completes a file from what is here and moves at on, or notes that it must be downloaded whole.
 func (f *fetcher) resume(ctx context.Context, l *jobFiles, at *int) error {
 	file := &l.files[*at]
-	name := filepath.Join(l.folder, filepath.FromSlash(file.Name))
+	name := l.pathOf(file.Name)
 	part := keptPart(name, file)
 	if f.isComplete(name, file) {
 		f.bar.Add(0, file.Size)
@@ -88,7 +88,7 @@ func (f *fetcher) continuePart(ctx context.Context, l *jobFiles, file *entropy.A
 	defer rest.Close()
 	f.retry.OK()
 	from := &source{r: rest, bar: f.bar}
-	if err = f.write(l.folder, file, from, part); from.err != nil {
+	if err = f.write(l.pathOf(file.Name), file, from, part); from.err != nil {
 		return false, broken(file.Name, from.err)
 	}
 	return err == nil, nil

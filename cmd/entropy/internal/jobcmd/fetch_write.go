@@ -93,16 +93,16 @@ func (f *fetcher) publish(d draft, err error) error {
 
 // write writes one file. It appears when all of it is there and has the hash that
 // was published; before that it has another name. Content continues the kept part, if one is named.
-func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader, kept string) error {
-	d, err := f.writeDraft(folder, file, content, kept)
+func (f *fetcher) write(name string, file *entropy.Artifact, content io.Reader, kept string) error {
+	d, err := f.writeDraft(name, file, content, kept)
 	if err != nil {
 		return err
 	}
 	return f.publish(d, d.file.Sync())
 }
 
-func (f *fetcher) writeDraft(folder string, file *entropy.Artifact, content io.Reader, kept string) (d draft, err error) {
-	d.name = filepath.Join(folder, filepath.FromSlash(file.Name))
+func (f *fetcher) writeDraft(name string, file *entropy.Artifact, content io.Reader, kept string) (d draft, err error) {
+	d.name = name
 	if !filepath.IsLocal(d.name) || !entropy.LocalPath(file.Name) {
 		return d, entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
 	}

@@ -144,6 +144,7 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 			continue
 		}
 		ended[j.ID] = true
+		w.noteDirectory(ctx, j)
 		if err := w.end(withRetries(j)); err != nil {
 			return open, err
 		}

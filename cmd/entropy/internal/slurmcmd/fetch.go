@@ -21,8 +21,8 @@ const slurmFetchLong = `Download the files that batch jobs wrote in a shipped di
 output, and print the paths. They go to the directory that the job was submitted from.
 
 A file that was not shipped, or has changed here since, is not overwritten. The job's
-version goes to slurm-NUMBER.files/ instead, as does a file that two members of an array
-wrote differently.` + cli.RefsHelp
+version goes to slurm-NUMBER.files/ instead. If jobs or nodes wrote a file differently,
+the last version wins, and the others go there too.` + cli.RefsHelp
 
 // slurmFetchCommand returns the command that brings back the files of shipped batch jobs.
 func slurmFetchCommand(a *cli.App) *cobra.Command {
@@ -77,6 +77,11 @@ func fetchDir(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Jo
 		return "", err
 	}
 	dir := path.Clean(j.Spec.Batch.Dir.Path)
+	if own := copyOf(a, outer); own != "" && j.Principal == outer.Principal {
+		if below := submit.PathBelow(outer.Spec.Batch.Dir.Path, dir); below != "" {
+			return path.Join(own, below), nil
+		}
+	}
 	if below, ok := belowWorkspace(outer, dir); ok && j.Principal == outer.Principal {
 		here, _ := os.Getwd() // without it, the user has to choose
 		if rest, ok := belowWorkspace(outer, here); ok {

@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // maxUnasked is the largest directory that is shipped without --ship, in bytes. People run sbatch
@@ -33,6 +33,10 @@ var errTooLarge = errors.New("it is large")
 func (b *batchJob) place(ctx context.Context, chosen string) error {
 	spec := &b.sub.Spec
 	if err := b.identify(chosen); err != nil {
+		return err
+	}
+	chain, err := b.joinChain(ctx)
+	if err != nil {
 		return err
 	}
 	report, err := b.probe(ctx)
@@ -49,10 +53,12 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	seeing, nodes := len(report.Workers)-len(others), b.script.Translation.Shape.Nodes
 	switch {
 	case spec.Batch.Copy:
-		err = b.ship(ctx, "")
+		err = b.ship(ctx, chain.why)
 	case spec.Batch.Dir.Inode == 0:
 		b.inform("the job runs in %s on its worker", cli.Printable(spec.Batch.Dir.Path))
-	case seeing >= nodes:
+	case chain.undecided != nil:
+		err = b.ship(ctx, "job "+cli.JobRef(chain.undecided)+" may run in one; if it runs in the directory, so does this job")
+	case seeing >= nodes || chain.inPlace != nil && len(others) == 0:
 		b.share(seeing, others)
 	case len(others) > 0:
 		spec.Batch.Copy = true
@@ -72,7 +78,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err != nil {
 		return err
 	}
-	return b.takeResults(ctx)
+	return b.takeResults(chain)
 }
 
 // inform writes a note that needs no attention.
@@ -169,11 +175,16 @@ func belowWorkspace(j *entropy.Job, dir string) (below string, ok bool) {
 	return below, ok
 }
 
-// warnOfTemporaryDir warns if the job's directory is deleted with the outer job's attempt.
-func (b *batchJob) warnOfTemporaryDir() {
+// inTemporaryDir reports whether the job's directory is deleted with the outer job's attempt.
+func (b *batchJob) inTemporaryDir() bool {
 	dir, _ := filepath.EvalSymlinks(b.dir) // it may exist only on the workers
 	temp, _ := filepath.EvalSymlinks(submit.AttemptDir(b.a))
-	if _, ok := belowWorkspace(b.outer, b.dir); ok || submit.PathBelow(temp, dir) != "" {
+	_, ok := belowWorkspace(b.outer, b.dir)
+	return ok || submit.PathBelow(temp, dir) != ""
+}
+
+func (b *batchJob) warnOfTemporaryDir() {
+	if b.inTemporaryDir() {
 		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first. "+
 			"Wait for it, or add --ship", cli.JobRef(b.outer))
 	}
@@ -183,9 +194,11 @@ func (b *batchJob) warnOfTemporaryDir() {
 func (b *batchJob) ship(ctx context.Context, why string) error {
 	spec := &b.sub.Spec
 	if why = cli.Printable(why); spec.Project == nil {
-		s, err := snapshot.Project(ctx, b.dir, submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep}))
+		options := submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep})
+		_, options.NoIgnoreFiles = lastingPath(b.outer, b.dir) // what they match there is the outer job's work
+		s, err := snapshot.Project(ctx, b.dir, options)
 		if err == nil {
-			if _, size := s.Totals(); size > maxUnasked && why != "" {
+			if _, size := s.Totals(); size > maxUnasked && why != "" && !options.NoIgnoreFiles {
 				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, human.Size(size))
 			}
 		} else if ctx.Err() == nil && !spec.Batch.Copy {
@@ -206,12 +219,26 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR",
 			cli.Printable(b.dir))
 	}
+	b.warnOfParentDir()
 	b.relocate(&spec.Batch.Output, "--output")
 	b.relocate(&spec.Batch.Error, "--error")
 	if below := submit.PathBelow(b.dir, filepath.FromSlash(spec.Batch.Input)); below != "" && path.IsAbs(spec.Batch.Input) {
 		spec.Batch.Input = below
 	}
 	return b.files.Describe(spec)
+}
+
+var parentPath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"'=<>:]|SUBMIT_DIR\}?"?/)\.\./([\w.-]+)`)
+
+// warnOfParentDir warns of a path that seems to lead out of the copy. It cannot refuse the job,
+// because the script may change to a subdirectory first.
+func (b *batchJob) warnOfParentDir() {
+	for _, m := range parentPath().FindAllStringSubmatch(string(b.text)+"\n"+strings.Join(b.sub.Spec.Command, "\n"), -1) {
+		if _, err := os.Lstat(filepath.Join(b.dir, m[1])); err != nil || m[1] == ".." {
+			b.a.Notef("warning: the script names ../%s, but only %s is shipped; submit it from a directory that contains all its files", m[1], cli.Printable(b.dir))
+			return
+		}
+	}
 }
 
 // relocate makes the name of an output file relative to the copy, so that the file comes back.
@@ -232,28 +259,4 @@ func (b *batchJob) relocate(pattern *string, option string) {
 		b.a.Notef("%s %s is outside the shipped directory; the file is written inside it, as %s", option, cli.Printable(*pattern), cli.Printable(below))
 	}
 	*pattern = below
-}
-
-// takeResults gives a job in a copy the files that its dependencies wrote in theirs, and warns
-// where they cannot be passed on.
-func (b *batchJob) takeResults(ctx context.Context) error {
-	spec := &b.sub.Spec
-	service, err := b.a.Connect()
-	for i := 0; i < len(spec.After) && err == nil; i++ {
-		d := &spec.After[i]
-		var up *entropy.Job
-		if up, err = service.Job(ctx, d.Job); err != nil || up.Spec.Batch == nil || d.Into != "" {
-			continue
-		}
-		switch shipped := up.Spec.Project != nil; {
-		case shipped && spec.Project != nil && b.anyAttempt(up.Spec.Batch.Dir.Path) == b.anyAttempt(spec.Batch.Dir.Path) &&
-			d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
-			d.Into = slurm.ResultDir(i, up.Array != nil)
-		case shipped && d.On == entropy.OnFailure:
-			b.a.Notef("warning: with afternotok, this job will not see the files that job %s writes in its copy; afterany passes them on", cli.JobRef(up))
-		case shipped || spec.Project != nil && !up.State.Terminal():
-			b.a.Notef("warning: this job will not see the files that job %s writes, because they do not run in the same directory", cli.JobRef(up))
-		}
-	}
-	return err
 }

@@ -1,0 +1,84 @@
+package checkpoint
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+)
+
+// copyDir collects the files of a shipped directory until they are complete.
+const copyDir = "saving/directory"
+
+// addDirectory adds the changed files of a shipped directory to the entry that was taken, unless it has them.
+func (d Dir) addDirectory(name string, limit int64) error {
+	running, err := jobcopy.Checkpointed.Read(d.work)
+	if running == nil || err != nil {
+		return err
+	}
+	return d.within(func(work *os.Root) error {
+		parent := entryDir
+		if info, err := work.Lstat(entryDir + "/" + name); err == nil && info.IsDir() {
+			parent += "/" + name
+		}
+		if _, err := work.Lstat(parent + "/" + shipped.InCheckpoint); err == nil {
+			return nil
+		}
+		defer func() { _ = removeAll(work, copyDir) }() // the next one tries again
+		if err := cmp.Or(removeAll(work, copyDir), work.Mkdir(copyDir, 0o700)); err != nil {
+			return err
+		}
+		if err := d.copyDirectory(work, running, limit); err != nil {
+			return err
+		}
+		return work.Rename(copyDir, parent+"/"+shipped.InCheckpoint)
+	})
+}
+
+// copyDirectory fills copyDir durably, if that leaves the taken entry within its limits.
+func (d Dir) copyDirectory(work *os.Root, running *jobcopy.Running, limit int64) error {
+	to, err := work.OpenRoot(copyDir)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	tooLarge := errors.New("the checkpoint would exceed checkpoint.max_size, or have too many files")
+	owner, room := d.owner(), limit
+	written := func(info fs.FileInfo) bool { return system.FileOf(info).Changed.After(running.Placed) }
+	if err := running.Snapshot(to, written, func(info fs.FileInfo) error {
+		if owner >= 0 && int(info.Sys().(*syscall.Stat_t).Uid) != owner {
+			return errors.New("it belongs to another user")
+		}
+		if room -= info.Size(); room < 0 {
+			return tooLarge
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	count := 0
+	for _, dir := range []string{entryDir, copyDir} {
+		if err := fs.WalkDir(work.FS(), dir, func(name string, _ fs.DirEntry, err error) error {
+			info, statErr := work.Lstat(name)
+			if err := cmp.Or(err, statErr); err != nil {
+				return err
+			}
+			if count, limit = count+1, limit-info.Size(); count > entropy.MaxCheckpointFiles || limit < 0 {
+				return tooLarge
+			}
+			if dir == copyDir && !info.IsDir() { // a checkpoint has only the job's files
+				return work.Lchown(name, owner, -1)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return d.sync(copyDir, "saving")
+}

@@ -1,0 +1,222 @@
+package supervisor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// batchCopy is the directory of a batch job that runs in a copy; see package shipped.
+type batchCopy struct {
+	shipped.Copy
+	notes  []string      // for the job's output
+	beside []os.DirEntry // what the workspace had before the job started
+}
+
+// noDirectory says why no attempt of a job can get its files.
+type noDirectory struct{ error }
+
+// failDirectory describes the end of a run whose directory cannot be restored or saved.
+func failDirectory(c *entropy.Completion, why string) {
+	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(why), true
+}
+
+// restoreCopy gives a batch job's copy the files of its earlier attempts or its dependencies.
+func (r *run) restoreCopy(c *entropy.Completion) error {
+	if !r.inCopy() {
+		return nil
+	}
+	a := &r.item.Assignment
+	start, err := jobcopy.Start.Read(r.dir.Path())
+	switch {
+	case err != nil:
+		return ours(err)
+	case start == nil && len(shipped.Dependencies(&a.Spec)) > 0: // an earlier release sent only files; see mergeResults
+		return nil
+	case start == nil:
+		start = new(shipped.Start)
+	case start.Problem != "":
+		return noDirectory{errors.New(start.Problem)}
+	}
+	if r.copy, err = r.newCopy(); err != nil {
+		return ours(err)
+	}
+	origin := checkpoint.At(r.dir.Path()).Origin()
+	err = r.item.As.Do(func() error { return r.applyStart(start, origin) })
+	if errors.Is(err, os.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) {
+		return noDirectory{fmt.Errorf("a path is a directory for one job and a file for another: %w; rename it, and submit the job again", err)}
+	} else if err != nil {
+		return ours(fmt.Errorf("restore the job's directory: %w", err))
+	}
+	if a.Guest() { // the first node saves what all nodes start with
+		err = r.stampProject()
+	} else if c.Notes = append(c.Notes, r.copy.notes...); a.Spec.Checkpoint != nil {
+		err = jobcopy.Checkpointed.Write(r.dir.Path(), &jobcopy.Running{Copy: r.copy.Copy, Placed: r.placed})
+	}
+	if err == nil {
+		r.copy.beside, err = os.ReadDir(r.dir.Path())
+	}
+	if err != nil {
+		return ours(err)
+	}
+	return nil
+}
+
+func (r *run) newCopy() (*batchCopy, error) {
+	given := shipped.Index{}
+	for _, layer := range slices.Backward(r.plan.Layers()) {
+		m, err := layer.Manifest()
+		if err != nil {
+			return nil, err
+		}
+		given.AddTree(m)
+	}
+	maps.DeleteFunc(given, func(name string, _ *shipped.Entry) bool { return slurm.ResultDepth(name) > 0 })
+	real, err := filepath.EvalSymlinks(r.workdir())
+	return &batchCopy{Copy: shipped.Copy{Names: []string{r.workdir(), real, cmp.Or(r.shared, real)}, Given: given}}, err
+}
+
+// applyStart restores the files from the inputs, or from the restored checkpoint if that is newer.
+func (r *run) applyStart(start *shipped.Start, origin string) (err error) {
+	a, from, what := &r.item.Assignment, "", "starts again from the files that it was submitted with"
+	inputs := shipped.Dependencies(&a.Spec)
+	if len(inputs) > 0 {
+		from = filepath.Join(r.workdir(), slurm.ResultRoot(inputs[0].Into))
+	}
+	if r.copy.Start = start.State; !start.SavedAt.IsZero() {
+		what = "continues with the files saved at " + start.SavedAt.Format(time.RFC3339)
+	}
+	snapshot := filepath.Join(checkpoint.At(r.dir.Path()).Job(), "restored", shipped.InCheckpoint)
+	for _, saved := range a.Checkpoints {
+		if origin != fmt.Sprintf("%d of attempt %d", saved.Seq, saved.Attempt) || !saved.At.After(start.SavedAt) {
+			continue
+		}
+		if state, err := shipped.ReadSnapshot(snapshot); err == nil {
+			r.copy.Start, from, what = state, snapshot, "continues with the files of its checkpoint of "+saved.At.Format(time.RFC3339)
+		} else if !os.IsNotExist(err) {
+			return err
+		}
+	}
+	if r.copy.notes = slices.Concat(start.Notes, r.copy.Start.Conflicts); start.Lost != "" {
+		r.copy.notes = append(r.copy.notes, start.Lost+"; the job "+what)
+	}
+	if from != "" {
+		err = r.copy.Restore(from)
+	}
+	for _, d := range inputs {
+		err = cmp.Or(err, os.RemoveAll(filepath.Join(r.workdir(), d.Into)))
+	}
+	return cmp.Or(err, os.RemoveAll(snapshot))
+}
+
+// inherited returns the files that a node need not save, because the first node does.
+func (r *run) inherited() (files []entropy.Input) {
+	if r.copy == nil || !r.item.Assignment.Guest() {
+		return nil
+	}
+	for _, e := range r.copy.Start.Entries {
+		if info, err := os.Lstat(filepath.Join(r.workdir(), e.Path)); err == nil && e.Kind == filetree.File {
+			files = append(files, entropy.Input{Path: e.Path, SHA256: e.SHA256, Size: info.Size()})
+		}
+	}
+	return files
+}
+
+// rescueStrays moves what the job wrote beside its copy into it, and fails the job: whoever
+// looks for those files will not find them. Only a job with the worker's account can write there.
+func (r *run) rescueStrays(c *entropy.Completion) {
+	if r.copy == nil {
+		return
+	}
+	a := &r.item.Assignment
+	aside := shipped.AsideDir(numberOr(a.Number, a.JobID)) + "/outside"
+	list, _ := os.ReadDir(r.dir.Path()) // collecting the files fails too
+	var strays []string
+	var err error
+	for _, e := range list {
+		name, to := e.Name(), filepath.Join(r.workdir(), aside)
+		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(r.copy.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
+			e.IsDir() && os.Remove(filepath.Join(r.dir.Path(), name)) == nil { // an empty directory is no loss
+			continue
+		}
+		strays = append(strays, "../"+name)
+		err = cmp.Or(err, r.item.As.Do(func() error {
+			return cmp.Or(os.MkdirAll(to, 0o777), os.Rename(filepath.Join(r.dir.Path(), name), filepath.Join(to, name)))
+		}))
+	}
+	if len(strays) == 0 {
+		return
+	}
+	kept := "kept in " + aside
+	if err != nil {
+		kept = "not kept: " + err.Error()
+	}
+	failIfContinuing(c, fmt.Sprintf("it wrote %s outside the shipped directory (%s); submit it from a directory that contains all its files",
+		human.Some(strays, 3), kept))
+}
+
+// failIfContinuing fails a run whose files would be taken for complete. Any other gets a note.
+func failIfContinuing(c *entropy.Completion, why string) {
+	if c.Outcome == entropy.OutcomeFailed || c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonSuperseded {
+		c.Notes = append(c.Notes, cut(why))
+	} else {
+		failDirectory(c, why)
+	}
+}
+
+// saveCopy adds the state of the directory to the files that were collected.
+func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
+	c, a := &x.Completion, &r.item.Assignment
+	switch {
+	case r.copy == nil || !collect.SavesCopy(&a.Spec, c):
+		return
+	case len(c.Artifacts) == entropy.MaxJobArtifacts:
+		failIfContinuing(c, fmt.Sprintf("its directory has %d or more new or changed files; pack them into an archive", entropy.MaxJobArtifacts))
+		return
+	}
+	const name = "copy-saved"
+	var text []byte
+	write := func() error {
+		var state shipped.State
+		err := r.item.As.Do(func() (err error) { state, err = r.copy.State(c.Artifacts, a.Guest()); return err })
+		if err != nil {
+			return err
+		}
+		text, err = json.Marshal(state)
+		return cmp.Or(err, os.MkdirAll(r.dir.Path()+"/"+name, 0o700), os.WriteFile(r.dir.Path()+"/"+name+"/state", text, 0o600))
+	}
+	err := write()
+	for system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil { // the job is not to blame
+		err = write()
+	}
+	if err != nil {
+		failIfContinuing(c, "its directory could not be saved: "+err.Error())
+		return
+	}
+	c.Artifacts = append(c.Artifacts, entropy.Artifact{Name: shipped.StateName(a.AssignmentID), SHA256: filetree.Sum(text), Size: int64(len(text))})
+	x.Files = append(x.Files, spool.File{Root: r.dir.Path() + "/" + name, Name: "state"})
+	for i := range x.Files {
+		x.Files[i].Needed = true
+	}
+}

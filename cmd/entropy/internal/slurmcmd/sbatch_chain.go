@@ -1,0 +1,186 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// chain has the batch jobs whose work a job continues. They must all use the directory itself, or all use copies.
+type chain struct {
+	after []*entropy.Job // one for each dependency; nil if it is no batch job
+	why   string         // the reason that they give for shipping
+
+	// Dependencies in the same directory, or nil.
+	inPlace   *entropy.Job // has yet to write to the directory itself
+	undecided *entropy.Job // leaves the choice to its worker
+}
+
+// joinChain makes the job run in a copy if the job that submits it or one of its dependencies does.
+func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
+	spec := &b.sub.Spec
+	service, err := b.a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	c := &chain{after: make([]*entropy.Job, len(spec.After))}
+	if err := b.joinOuter(ctx, service, c); err != nil {
+		return nil, err
+	}
+	for i, d := range spec.After {
+		up, err := service.Job(ctx, d.Job)
+		if err != nil {
+			return nil, err
+		}
+		if up.Spec.Batch == nil || d.Into != "" {
+			continue
+		}
+		switch c.after[i] = up; {
+		case !b.sameDirectory(up):
+		case ranInPlace(up):
+			if !up.State.Terminal() {
+				c.inPlace = up
+			}
+		case spec.Batch.Copy || b.trustsPath():
+		case up.Spec.Batch.Copy:
+			spec.Batch.Copy, c.why = true, "it continues with the files of job "+cli.JobRef(up)
+		default:
+			c.undecided = up
+		}
+	}
+	return c, nil
+}
+
+func ranInPlace(j *entropy.Job) bool { return j.Spec.Project == nil || shipped.RanInPlace(j) }
+
+// trustsPath reports whether the user has chosen the directory on the workers, as with --shared.
+func (b *batchJob) trustsPath() bool {
+	return b.sub.Spec.Batch.Dir.Inode == 0 && !b.sub.Spec.Batch.Copy
+}
+
+func (b *batchJob) sameDirectory(up *entropy.Job) bool {
+	return b.anyAttempt(up.Spec.Batch.Dir.Path) == b.anyAttempt(b.sub.Spec.Batch.Dir.Path)
+}
+
+// joinOuter ships a directory that ends with the job in which sbatch runs, if that job is shipped
+// or the new one waits for its end.
+func (b *batchJob) joinOuter(ctx context.Context, service cli.Client, c *chain) error {
+	if b.outer == nil || !b.inTemporaryDir() {
+		return nil
+	}
+	spec, ref := &b.sub.Spec, cli.JobRef(b.outer)
+	follows, err := b.followsOuter(ctx, service, spec.After, map[entropy.JobID]bool{})
+	switch {
+	case err != nil:
+		return err
+	case follows && b.trustsPath():
+		return cli.Usagef("the job would start after job %s, whose end deletes the directory %s", ref, cli.Printable(b.dir)).WithHint("use --ship, and not --shared")
+	case b.trustsPath() || !follows && copyOf(b.a, b.outer) == "":
+		return nil
+	case !spec.Batch.Copy:
+		spec.Batch.Copy, c.why = true, "this directory ends with job "+ref
+	}
+	dir, ok := lastingPath(b.outer, b.dir)
+	if !ok {
+		return nil
+	}
+	outer, v := b.outer.Spec.Batch, spec.Batch.Variables
+	spec.Batch.Dir, v["SLURM_SUBMIT_HOST"] = entropy.Directory{Path: dir}, outer.Variables["SLURM_SUBMIT_HOST"]
+	if here, ok := lastingPath(b.outer, v["SLURM_SUBMIT_DIR"]); ok {
+		v["SLURM_SUBMIT_DIR"] = here
+	}
+	if follows && dir == outer.Dir.Path && spec.Project == nil { // it gets the files that the outer job ends with
+		spec.Project = b.outer.Spec.Project
+	}
+	return nil
+}
+
+// followsOuter reports whether dependencies include the outer job, also through other jobs that it submitted.
+func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, after []entropy.Dependency, seen map[entropy.JobID]bool) (bool, error) {
+	for _, d := range after {
+		if array := b.outer.Spec.Array; d.Job == b.outer.ID || array != nil && d.Job == array.Of {
+			return true, nil
+		}
+		if seen[d.Job] {
+			continue
+		}
+		seen[d.Job] = true
+		up, err := service.Job(ctx, d.Job)
+		if err != nil {
+			return false, err
+		}
+		if up.Parent() != b.outer.ID || up.State.Terminal() {
+			continue
+		}
+		if follows, err := b.followsOuter(ctx, service, up.Spec.After, seen); follows || err != nil {
+			return follows, err
+		}
+	}
+	return false, nil
+}
+
+// copyName is the name of a job's copy in its workspace.
+const copyName = "scratch"
+
+// copyOf returns the copy in which the calling job runs, or "". Outer may be nil.
+func copyOf(a *cli.App, outer *entropy.Job) string {
+	if outer == nil || !shipped.Is(&outer.Spec) {
+		return ""
+	}
+	dir := filepath.Join(filepath.Dir(a.Env("ENTROPY_ARTIFACT_DIR")), copyName)
+	if _, err := os.Stat(filepath.Join(dir, submit.ScriptName)); err != nil && !outer.Spec.Batch.Copy {
+		return ""
+	}
+	return dir
+}
+
+// lastingPath returns the path in the submitter's directory for one in the copy of a job, which may be nil.
+func lastingPath(j *entropy.Job, dir string) (string, bool) {
+	dir, _ = filepath.EvalSymlinks(dir) // "" is in no workspace
+	below, _ := belowWorkspace(j, dir)
+	parts := strings.SplitN(below+"/", "/", 3) // the first names the node
+	if len(parts) < 3 || parts[1] != copyName || !shipped.Is(&j.Spec) {
+		return "", false
+	}
+	return path.Join(j.Spec.Batch.Dir.Path, parts[2]), true
+}
+
+// takeResults gives a job in a copy the files that its dependencies wrote in theirs. It refuses a
+// job that would miss files of its own directory.
+func (b *batchJob) takeResults(c *chain) error {
+	spec := &b.sub.Spec
+	for i, up := range c.after {
+		if up == nil || ranInPlace(up) && (spec.Project == nil || up.State.Terminal()) {
+			continue
+		}
+		switch ref := cli.JobRef(up); {
+		case !b.sameDirectory(up) || up.TenantName() != cmp.Or(spec.Tenant, up.TenantName()):
+			b.a.Notef("warning: this job will not see the files that job %s writes, because they differ in their directory or tenant", ref)
+		case ranInPlace(up):
+			return cli.Usagef("job %s runs in the directory itself, so a copy that is shipped now would lack its files", ref).
+				WithHint("submit both jobs with --ship, or this one when job %s has ended", ref)
+		case spec.Project == nil && up.State.Terminal():
+			b.a.Notef("warning: job %s ran in a copy; this job sees its files only after entropy slurm fetch %[1]s", ref)
+		case spec.Project == nil:
+			return cli.Usagef("job %s was shipped, so the directory itself will lack its files", ref).WithHint("use --ship, and not --shared")
+		case up.FilesDeletedAt != nil:
+			return cli.Usagef("the files of job %s were deleted, so this job cannot continue with them", ref).
+				WithHint("if you have fetched them, leave out the dependency; otherwise submit job %s again", ref)
+		case spec.After[i].On == entropy.OnFailure: // such a dependency cannot have results
+			spec.After = append(slices.Clip(spec.After), entropy.Dependency{Job: up.ID, On: entropy.OnEnd, Into: slurm.ResultDir(i, up.Array != nil)})
+		default:
+			spec.After[i].Into = slurm.ResultDir(i, up.Array != nil)
+		}
+	}
+	return nil
+}

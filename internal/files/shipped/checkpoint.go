@@ -1,0 +1,93 @@
+package shipped
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// InCheckpoint is the directory of a checkpoint that has the job's changed files and their state.
+const InCheckpoint = ".slurm-directory"
+
+const checkpointState = ".slurm-checkpoint"
+
+var errRewritten = errors.New("it was rewritten while it was being copied")
+
+// Snapshot copies the changes of a running job into an empty directory, for its checkpoint.
+// Written reports whether a file is newer than the project. Admit is asked about each open file
+// before it is copied.
+func (c *Copy) Snapshot(to *os.Root, written func(fs.FileInfo) bool, admit func(fs.FileInfo) error) error {
+	var files []entropy.Artifact
+	err := c.walk(func(root *os.Root, name string, info fs.FileInfo) error {
+		if !info.Mode().IsRegular() || c.Given[name] != nil && !written(info) {
+			return nil
+		}
+		sum, err := "", errRewritten
+		for try := 0; try < 3 && errors.Is(err, errRewritten); try++ {
+			sum, err = copyLive(root, to, name, admit)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		files = append(files, entropy.Artifact{Name: name, SHA256: sum})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	s, err := c.State(files, false)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(s)
+	return cmp.Or(err, to.WriteFile(checkpointState, text, 0o600))
+}
+
+// copyLive copies a file and returns its hash. Of a file that grows, such as a log, it copies the start.
+func copyLive(from, to *os.Root, name string, admit func(fs.FileInfo) error) (sum string, err error) {
+	in, err := from.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return "", err
+	}
+	defer in.Close()
+	was, err := in.Stat()
+	if err != nil {
+		return "", err
+	}
+	if err := cmp.Or(admit(was), to.MkdirAll(path.Dir(name), 0o700)); err != nil {
+		return "", err
+	}
+	out, err := to.Create(name)
+	if err != nil {
+		return "", err
+	}
+	hash := sha256.New()
+	n, err := io.Copy(io.MultiWriter(out, hash), io.LimitReader(in, was.Size()))
+	if err := errors.Join(err, out.Chmod(was.Mode().Perm()|0o600), out.Close()); err != nil {
+		return "", err
+	}
+	if is, err := in.Stat(); err != nil || n < was.Size() || is.Size() <= n && !is.ModTime().Equal(was.ModTime()) {
+		return "", cmp.Or(err, errRewritten)
+	}
+	return hex.EncodeToString(hash.Sum(nil)), nil
+}
+
+// ReadSnapshot returns the state in a directory that [Copy.Snapshot] filled.
+func ReadSnapshot(dir string) (State, error) {
+	f, err := os.OpenInRoot(dir, checkpointState)
+	if err != nil {
+		return State{}, err
+	}
+	defer f.Close()
+	return readState(f)
+}

@@ -1,0 +1,179 @@
+package shipped
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// Copy is a job's directory on one node.
+type Copy struct {
+	// Names has its path, and then the other absolute paths that lead to it.
+	Names []string
+	Given Index // the project and the inputs
+	Start State // the changes that the attempt starts with
+}
+
+// Restore applies the changes that the attempt starts with. It moves their files from a directory
+// on the same file system, which it then removes.
+func (c *Copy) Restore(from string) error {
+	root, err := os.OpenRoot(c.Names[0])
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if filepath.Dir(from) != c.Names[0] { // so that a root covers both
+		inside := filepath.Join(c.Names[0], InCheckpoint)
+		if err := os.Rename(from, inside); err != nil {
+			return err
+		}
+		from = inside
+	}
+	for _, e := range slices.Backward(c.Start.Entries) {
+		if old := c.Given[e.Path]; old != nil && (old.Kind != e.Kind || e.Kind == tree.Link) {
+			_ = root.Remove(e.Path) // a directory stays if another job has added to it
+		}
+	}
+	for i := range c.Start.Entries {
+		if err := c.Start.Entries[i].restore(root, filepath.Base(from)); err != nil {
+			return err
+		}
+	}
+	for _, e := range c.Start.Entries { // last, because adding to a directory changes its time
+		if e.Modified != 0 && err == nil {
+			err = root.Chtimes(e.Path, time.Time{}, time.Unix(0, e.Modified))
+		}
+	}
+	return errors.Join(err, root.RemoveAll(filepath.Base(from)))
+}
+
+func (e *Entry) restore(root *os.Root, from string) error {
+	switch e.Kind {
+	case tree.Dir:
+		return root.MkdirAll(e.Path, 0o777)
+	case tree.Link:
+		return cmp.Or(root.MkdirAll(path.Dir(e.Path), 0o777), root.Symlink(e.Target, e.Path))
+	case tree.File:
+		return cmp.Or(root.MkdirAll(path.Dir(e.Path), 0o777), root.Rename(from+"/"+e.Path, e.Path))
+	}
+	return nil
+}
+
+// State describes the directory, given the files that differ from the project. With onlyOwn it
+// leaves out the changes that the attempt started with.
+func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
+	now, err := c.list()
+	if err != nil {
+		return State{}, err
+	}
+	for _, a := range files {
+		if !now.throughLink(a.Name) && !strings.HasPrefix(a.Name, stateDir) {
+			e := cmp.Or(now[a.Name], &Entry{Kind: tree.File, Path: a.Name}) // it may be in ENTROPY_ARTIFACT_DIR
+			e.SHA256, now[a.Name] = a.SHA256, e
+		}
+	}
+	started, before := c.Start.index(), maps.Clone(c.Given)
+	maps.Copy(before, started)
+	for name := range before {
+		if now[name] == nil {
+			now[name] = &Entry{Kind: Gone, Path: name}
+		}
+	}
+	s := State{Conflicts: c.Start.Conflicts}
+	for name, e := range now {
+		if e.Kind == tree.File && e.SHA256 == "" {
+			continue
+		}
+		if before[name] == nil || e.inherit(before[name]) || started[name] != nil && !onlyOwn {
+			s.Entries = append(s.Entries, *e)
+		}
+	}
+	if len(s.Entries) > entropy.MaxTreeEntries {
+		return s, errors.New("it has too many new links, directories and deletions")
+	}
+	s.sort()
+	return s, nil
+}
+
+func (x Index) throughLink(name string) bool {
+	for ; name != "."; name = path.Dir(name) {
+		if e := x[name]; e != nil && e.Kind == tree.Link {
+			return true
+		}
+	}
+	return false
+}
+
+// list returns what is in the directory, without the hashes of files.
+func (c *Copy) list() (Index, error) {
+	now := Index{}
+	return now, c.walk(func(root *os.Root, name string, info fs.FileInfo) error {
+		switch info.Mode().Type() {
+		case 0:
+			now[name] = &Entry{Kind: tree.File, Path: name, Modified: info.ModTime().UnixNano()}
+		case fs.ModeDir:
+			now[name] = &Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()}
+		case fs.ModeSymlink:
+			target, err := root.Readlink(name)
+			if target = c.lastingTarget(name, target); target != "" {
+				now[name] = &Entry{Kind: tree.Link, Path: name, Target: target}
+			}
+			return err
+		}
+		return nil
+	})
+}
+
+// walk visits the directory. It passes over what disappears, and what the collection of artifacts
+// reports as unreadable or badly named.
+func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) error) error {
+	root, err := os.OpenRoot(c.Names[0])
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		if name == "." {
+			return err
+		}
+		if !entropy.LocalPath(name) {
+			return nil
+		}
+		var info fs.FileInfo
+		if err == nil {
+			info, err = d.Info()
+		}
+		if err == nil {
+			err = visit(root, name, info)
+		}
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+			return nil
+		}
+		return err
+	})
+}
+
+// lastingTarget returns the target of a link in a form that holds in another copy, or "" if the
+// target ends with the workspace.
+func (c *Copy) lastingTarget(link, target string) string {
+	for _, dir := range c.Names {
+		if strings.HasPrefix(target+"/", dir+"/") {
+			relative, _ := filepath.Rel(path.Join(dir, link, ".."), target) // both are absolute
+			return relative
+		}
+	}
+	if strings.HasPrefix(target, path.Dir(c.Names[0])+"/") {
+		return ""
+	}
+	return target
+}

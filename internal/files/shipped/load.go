@@ -1,0 +1,243 @@
+package shipped
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// Store is where a [Merge] reads jobs and their files.
+type Store interface {
+	// Jobs returns the job of a dependency, or the members of an array. Those that did not succeed
+	// have all their attempts.
+	Jobs(ctx context.Context, d entropy.Dependency) ([]*entropy.Job, error)
+	Open(ctx context.Context, file *Source) (io.ReadCloser, error)
+}
+
+// Is reports whether a job is a batch job whose directory was shipped.
+func Is(spec *entropy.JobSpec) bool { return spec.Batch != nil && spec.Project != nil }
+
+// Name returns the number of a job, as in its output file's name.
+func Name(j *entropy.Job) string {
+	if m := j.Spec.Array; m != nil && m.Number != 0 {
+		return fmt.Sprintf("%d_%d", m.Number, m.Index)
+	}
+	if j.Number == 0 {
+		return string(j.ID)
+	}
+	return strconv.FormatUint(j.Number, 10)
+}
+
+// LastSaved returns the last attempt whose first node saved the directory, and the last one that
+// has run and ended since. Either may be nil.
+func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
+	for i := range slices.Backward(j.Attempts) {
+		t := &j.Attempts[i]
+		if files, _ := filesOf(j, t); len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) {
+			return t, lost
+		}
+		if t.StartedAt != nil && t.End != "" {
+			lost = cmp.Or(lost, t)
+		}
+	}
+	return nil, lost
+}
+
+// RanInPlace reports whether a job that had the choice ran in the submitter's directory.
+func RanInPlace(j *entropy.Job) bool {
+	saved, last := LastSaved(j)
+	return Is(&j.Spec) && !j.Spec.Batch.Copy && saved == nil && last != nil && last.Usage != nil
+}
+
+func filesOf(j *entropy.Job, t *entropy.Attempt) (files []entropy.Artifact, attempt int) {
+	if t.End == entropy.EndSucceeded {
+		return j.Artifacts, 0
+	}
+	return t.Artifacts, t.Number
+}
+
+// Skip leaves a job out of the merge.
+func (m *Merge) Skip(id entropy.JobID) {
+	if m.added == nil {
+		m.added = map[entropy.JobID]bool{}
+	}
+	m.added[id] = true
+}
+
+// Add adds the directory as a job left it, with the files of the job that submitted it there.
+func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
+	m.Skip(j.ID)
+	saved, lost := LastSaved(j)
+	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
+		m.notef("attempt %d of job %s on worker %s ended without saving its files", lost.Number, Name(j), lost.WorkerID)
+	}
+	if err := m.AddAttempt(ctx, j, saved); err != nil || j.Parent() == "" || m.added[j.Parent()] {
+		return err
+	}
+	m.Skip(j.Parent())
+	parents, err := m.available(ctx, entropy.Dependency{Job: j.Parent()})
+	for _, p := range parents {
+		if Is(&p.Spec) && Is(&j.Spec) && p.Spec.Batch.Dir.Path == j.Spec.Batch.Dir.Path && p.State.Terminal() && p.Number < j.Number {
+			return m.Add(ctx, p)
+		}
+	}
+	return err
+}
+
+func (m *Merge) notef(format string, args ...any) {
+	m.Notes = appendNew(m.Notes, fmt.Sprintf(format, args...))
+}
+
+// available returns those jobs of a dependency whose files can still be read.
+func (m *Merge) available(ctx context.Context, d entropy.Dependency) ([]*entropy.Job, error) {
+	jobs, err := m.Store.Jobs(ctx, d)
+	switch entropy.ErrorCode(err) {
+	case entropy.CodeNotFound, entropy.CodeInvalid, entropy.CodeForbidden:
+		return nil, nil
+	}
+	return slices.DeleteFunc(jobs, func(j *entropy.Job) bool { return j.FilesDeletedAt != nil }), err
+}
+
+// AddAttempt adds what the nodes of an attempt saved. Without one, it adds what the job would have started with.
+func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt) error {
+	if t == nil {
+		s, err := m.dependenciesOf(ctx, j)
+		m.addState(&s)
+		return err
+	}
+	for rank, files := range filesByNode(j, t) {
+		writer := Name(j)
+		if rank > 0 {
+			writer += onNode + strconv.Itoa(rank)
+		}
+		if len(files) == 0 && rank > 0 {
+			m.notef("the files of job %s were not saved: worker %s was lost, or runs an earlier release", writer, t.Members[rank].WorkerID)
+			continue
+		}
+		s, err := m.stateOf(ctx, j, files, entropy.MemberAssignment(t.AssignmentID, rank))
+		if err != nil {
+			return fmt.Errorf("job %s: %w", writer, err)
+		}
+		for i := range s.Entries {
+			e := &s.Entries[i]
+			if e.Writer == "" && t.EndedAt != nil {
+				e.Writer, e.At = writer, *t.EndedAt
+			}
+			if rank > 0 && e.Source != nil {
+				own := *e
+				own.Path, own.Writer = e.Source.Name, Name(j)
+				m.Members = append(m.Members, own)
+			}
+		}
+		m.addState(&s)
+	}
+	return nil
+}
+
+// filesByNode returns the artifacts of an attempt by rank, and by their path on that node.
+func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
+	nodes := make([]map[string]*Source, max(1, len(t.Members)))
+	for rank := range nodes {
+		nodes[rank] = map[string]*Source{}
+	}
+	files, attempt := filesOf(j, t)
+	first := slices.IndexFunc(files, func(a entropy.Artifact) bool { return a.Name == StateName(t.AssignmentID) }) // its last file
+	for i, a := range files {
+		dir, name, _ := strings.Cut(a.Name, "/")
+		number, member := strings.CutPrefix(dir, "member-")
+		rank, _ := strconv.Atoi(number) // 0 if it is no number
+		if !member || i <= first || name == "" || rank < 1 || rank >= len(nodes) {
+			rank, name = 0, a.Name
+		}
+		nodes[rank][name] = &Source{a, j.ID, attempt, i}
+	}
+	return nodes
+}
+
+// stateOf reads the state that one node saved with its files.
+func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*Source, id entropy.AssignmentID) (State, error) {
+	if files[StateName(id)] == nil {
+		return m.deriveState(ctx, j, files)
+	}
+	r, err := m.Store.Open(ctx, files[StateName(id)])
+	if err != nil {
+		return State{}, err
+	}
+	defer r.Close()
+	s, err := readState(r)
+	var missing []string
+	whole := s.Entries[:0]
+	for _, e := range s.Entries {
+		if e.Kind == tree.File {
+			if e.Source = files[e.Path]; e.Source == nil {
+				missing = append(missing, e.Path)
+				continue
+			}
+		}
+		whole = append(whole, e)
+	}
+	if s.Entries = whole; len(missing) > 0 {
+		m.notef("job %s could not save %s", Name(j), human.Some(missing, 5))
+	}
+	return s, err
+}
+
+// deriveState returns the state of a node that saved only files, as earlier releases do.
+func (m *Merge) deriveState(ctx context.Context, j *entropy.Job, files map[string]*Source) (State, error) {
+	before, err := m.dependenciesOf(ctx, j)
+	s, got := State{Conflicts: before.Conflicts}, before.index()
+	for name, file := range files {
+		e := Entry{Kind: tree.File, Path: name, SHA256: file.SHA256, Source: file}
+		if old := got[name]; old != nil {
+			e.inherit(old)
+		}
+		if file.Replaces != "" {
+			e.replace(&Entry{Kind: tree.File, SHA256: file.Replaces})
+		}
+		if !strings.HasPrefix(name, stateDir) {
+			s.Entries = append(s.Entries, e)
+		}
+	}
+	return s, err
+}
+
+// dependenciesOf returns the combined state of a job's dependencies, as far as they still exist.
+// It reads them once for all jobs that have the same.
+func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, error) {
+	if m.inherited == nil {
+		m.inherited = map[string]*Merge{}
+	}
+	key := fmt.Sprint(j.Spec.After)
+	before := m.inherited[key]
+	if before == nil {
+		before = &Merge{Store: m.Store, inherited: m.inherited}
+		m.inherited[key] = before
+		for _, d := range Dependencies(&j.Spec) {
+			d.On = entropy.OnEnd
+			jobs, err := m.available(ctx, d)
+			for i := 0; i < len(jobs) && err == nil; i++ {
+				err = before.Add(ctx, jobs[i])
+			}
+			if err != nil {
+				return State{}, err
+			}
+		}
+	}
+	s, _ := before.Result()
+	m.Notes = appendNew(m.Notes, before.Notes...)
+	return s, nil
+}
+
+// Dependencies returns the dependencies whose directory a job continues.
+func Dependencies(spec *entropy.JobSpec) []entropy.Dependency {
+	return slices.DeleteFunc(slices.Clone(spec.After), func(d entropy.Dependency) bool { return slurm.ResultDepth(d.Into) == 0 })
+}
