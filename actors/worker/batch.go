@@ -46,7 +46,7 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 	case b.Copy:
 		return nil
 	}
-	err := n.reach(&b.Dir, a.Submitter)
+	err := n.reach(&b.Dir, b.Variables[dirid.ParentsVariable], a.Submitter)
 	switch {
 	case err == nil:
 		a.Spec.Cwd, a.Spec.Project = b.Dir.Path, nil
@@ -75,7 +75,7 @@ func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	start = cmp.Or(start, new(shipped.Start))
 	a.Spec.Batch, a.AckTimeout = new(*a.Spec.Batch), a.AckTimeout/2
 	b := a.Spec.Batch
-	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.reach(&b.Dir, a.Submitter) != nil; !b.Copy {
+	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.reach(&b.Dir, "", a.Submitter) != nil; !b.Copy {
 		a.Spec.Project = nil
 	}
 	s.take([]entropy.Assignment{a})
@@ -105,8 +105,9 @@ func (n *Node) planCopy(a *entropy.Assignment, results *entropy.JobResults, err 
 	return jobcopy.Start.Write(n.dirOf(a).Path(), start)
 }
 
-// reach returns why a submitter's jobs cannot run in a directory, or nil.
-func (n *Node) reach(dir *entropy.Directory, submitter string) error {
+// reach returns why a submitter's jobs cannot run in a directory, or nil. With its parents, a
+// directory that has replaced it will do.
+func (n *Node) reach(dir *entropy.Directory, parents, submitter string) error {
 	as := n.accounts.like(&entropy.Assignment{Submitter: submitter})
 	if n.allow != nil {
 		if p, err := n.allow.Policy(); err == nil && !p.AllowsDirectory(dir.Path) {
@@ -124,7 +125,7 @@ func (n *Node) reach(dir *entropy.Directory, submitter string) error {
 			return err
 		case dir.Inode == 0: // the user has chosen it
 			return nil
-		case !dirid.Same(dir, &here):
+		case !dirid.Same(dir, &here) && !dirid.Replaces(&here, dir, parents):
 			return errors.New("the worker has another directory with that path")
 		}
 		if err := as.Access(dir.Path, unix.W_OK|unix.X_OK); err != nil {
@@ -138,7 +139,7 @@ func (n *Node) reach(dir *entropy.Directory, submitter string) error {
 func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
 	defer conn.Close()
 	problem := ""
-	if err := n.reach(&p.Dir, p.Submitter); err != nil {
+	if err := n.reach(&p.Dir, "", p.Submitter); err != nil {
 		problem = err.Error()
 	}
 	_ = json.NewEncoder(conn).Encode(problem) // the control plane may have given up

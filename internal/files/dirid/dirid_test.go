@@ -1,6 +1,8 @@
 package dirid
 
 import (
+	"errors"
+	"os"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -24,5 +26,31 @@ func TestSame(t *testing.T) {
 		if Same(&here, &c.there) != c.same || Same(&c.there, &here) != c.same {
 			t.Errorf("%s: want %t", name, c.same)
 		}
+	}
+}
+
+func TestReplaces(t *testing.T) {
+	top := t.TempDir()
+	create := func() *entropy.Directory {
+		err := os.MkdirAll(top+"/repo/scripts", 0o700)
+		d, derr := Of(top + "/repo/scripts")
+		if err := errors.Join(err, derr); err != nil {
+			t.Fatal(err)
+		}
+		return &d
+	}
+	old := create()
+	above := Parents(old)
+	if err := os.Rename(top+"/repo", top+"/old"); err != nil {
+		t.Fatal(err)
+	}
+	here := create()
+	if Same(old, here) || !Replaces(here, old, above) {
+		t.Error("a directory that was replaced with its parent is not recognized")
+	}
+	clone := *old
+	clone.BootID, clone.Host = "other", "other"
+	if Replaces(here, &clone, above) || Replaces(here, old, "") || Replaces(here, old, "1:1 x") {
+		t.Error("an unrelated directory is taken for the replacement")
 	}
 }

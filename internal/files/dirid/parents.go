@@ -1,0 +1,56 @@
+package dirid
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// ParentsVariable is the entry of a batch job's variables that holds the result of [Parents].
+// Control planes of earlier releases would refuse a new field.
+const ParentsVariable = "SLURM_PARENT_DIRS"
+
+const (
+	maxParents   = 16
+	parentFormat = "%d:%d" // the inode and the creation time
+)
+
+// Parents identifies the directories above d, which is on this host, for [Replaces].
+func Parents(d *entropy.Directory) string {
+	var words []string
+	for _, p := range parents(d) {
+		words = append(words, fmt.Sprintf(parentFormat, p.Inode, p.Born))
+	}
+	return strings.Join(words, " ")
+}
+
+// Replaces reports whether here, a directory of this host with the path of old, has taken its place.
+// It has if both are below one directory, because the host of old then sees the new one too.
+func Replaces(here, old *entropy.Directory, oldParents string) bool {
+	ours, theirs := parents(here), strings.Fields(oldParents)
+	for i := range min(len(ours), len(theirs)) {
+		p := *old
+		if _, err := fmt.Sscanf(theirs[i], parentFormat, &p.Inode, &p.Born); err == nil && Same(&p, &ours[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// parents returns the directories above d in its file system, the nearest first. It omits those
+// that prove nothing: "/", and the top of a network file system, whose inode number is not unique.
+func parents(d *entropy.Directory) (list []entropy.Directory) {
+	for dir := path.Dir(d.Path); dir != "/" && len(list) < maxParents; dir = path.Dir(dir) {
+		p := entropy.Directory{Path: dir, Host: d.Host}
+		if identify(&p) != nil || p.Device != d.Device {
+			break
+		}
+		list = append(list, p)
+	}
+	if d.Network && len(list) > 0 {
+		return list[:len(list)-1]
+	}
+	return list
+}
