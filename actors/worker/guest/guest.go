@@ -18,11 +18,10 @@ import (
 	"fmt"
 	"math/big"
 	"os"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 )
 
 // Argument leads a program that is a worker to [Main]: it is the first of a supervisor's.
@@ -81,21 +80,7 @@ func readPass(file string) (*Pass, error) {
 
 // Name returns by which name member 0 starts something on a member. It is no name of a host:
 // several members may be on one.
-func Name(rank int) string { return "member-" + strconv.Itoa(rank) }
-
-// find returns the rank of the member that a launcher means: by its name, or by an address.
-func (p *Pass) find(host string) (int, error) {
-	_, name, isUser := strings.Cut(host, "@")
-	if !isUser {
-		name = host
-	}
-	for rank := range p.Places {
-		if rank != p.Rank && (name == Name(rank) || name == p.Places[rank].Address) {
-			return rank, nil
-		}
-	}
-	return 0, fmt.Errorf("%s is not another member of this job; the other members are %s to %s", host, Name(1), Name(len(p.Places)-1))
-}
+func Name(rank int) string { return rsh.Name(rank) }
 
 // config returns how this member speaks with another one, which has to have its key. TLS
 // proves that both have the private ones.

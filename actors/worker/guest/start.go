@@ -9,10 +9,10 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 )
 
 // startPatience is how long a command waits for the guest that is to carry it out: all
@@ -38,17 +38,15 @@ type output struct {
 // those that launchers give ssh: options, of which all are ignored, a host, and words that
 // are a command of the shell together.
 func (p *Pass) start(args []string) (int, error) {
-	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
-		args = args[1:]
+	addresses := make([]string, len(p.Places))
+	for i := range p.Places {
+		addresses[i] = p.Places[i].Address
 	}
-	if len(args) < 2 {
-		return 0, errors.New("usage: HOST COMMAND")
-	}
-	rank, err := p.find(args[0])
+	rank, command, err := rsh.Parse(args, addresses, p.Rank)
 	if err != nil {
 		return 0, err
 	}
-	return p.run(rank, Command{Shell: strings.Join(p.addressed(args[1:]), " "), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr})
+	return p.run(rank, Command{Shell: command, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr})
 }
 
 // Command is a shell command for another member.
@@ -117,22 +115,6 @@ func (p *Pass) run(rank int, c Command) (int, error) {
 			return 0, err
 		}
 	}
-}
-
-// addressed replaces the name of this host, as a launcher says where it listens: NAME:PORT.
-// The other hosts may not know that name.
-func (p *Pass) addressed(words []string) []string {
-	name, err := os.Hostname()
-	if err != nil || p.Places[p.Rank].Address == "" {
-		return words
-	}
-	words = slices.Clone(words)
-	for i, word := range words {
-		if port, ok := strings.CutPrefix(word, name+":"); ok {
-			words[i] = p.Places[p.Rank].Address + ":" + port
-		}
-	}
-	return words
 }
 
 // dial connects to a guest, which may not listen yet.
