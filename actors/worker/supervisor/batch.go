@@ -19,7 +19,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/propagate"
 )
 
 // batch is the state of a run whose job has [entropy.Batch]. The agent has set the spec's Cwd if the
@@ -91,36 +93,16 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	if err := r.item.As.Do(func() error { return r.openBatchFiles(b) }); err != nil {
 		return err
 	}
+	r.noteReplacedDir()
 	state.watcher.Go(r.watchBatch)
 	return nil
-}
-
-// batchProgram returns the program that runs the script.
-func (r *run) batchProgram(spec *entropy.JobSpec) program {
-	argv := append([]string{filepath.Join(r.dir.Inputs(), spec.Command[0])}, spec.Command[1:]...)
-	if mask, shared := r.sharingUmask(); shared {
-		argv = append([]string{"/bin/sh", "-c", fmt.Sprintf(`umask %03o; exec "$0" "$@"`, mask)}, argv...)
-	}
-	return program{argv[0], argv, r.environment()}
-}
-
-// sharingUmask returns the umask of a temporary account in the submitter's directory. The submitter
-// and the next attempt have other accounts, so its files are as writable as the directory is.
-func (r *run) sharingUmask() (mask fs.FileMode, needed bool) {
-	if !r.item.As.Own || r.inCopy() {
-		return 0, false
-	}
-	info, err := os.Stat(r.workdir())
-	if err != nil {
-		return 0, false
-	}
-	return 0o022 &^ info.Mode().Perm(), true
 }
 
 // batchJob describes the run for srun and scontrol.
 func (r *run) batchJob() step.Job {
 	a := &r.item.Assignment
 	j := step.Job{Dir: r.temp + "/slurm", Rank: a.Rank, Workdir: cmp.Or(r.shared, r.workdir()), Copy: r.inCopy(), NoRequeue: a.Spec.Retry.NoRetry}
+	j.Devices = r.item.GPUs.Environ
 	whole := func(n entropy.Amount) int { return int((n + entropy.Unit - 1) / entropy.Unit) }
 	node := step.Node{Name: string(r.item.Worker), CPUs: max(1, whole(a.Resources[entropy.ResourceCPU])), GPUs: len(a.GPUs)}
 	for i := range a.Places {
@@ -229,6 +211,9 @@ func (r *run) batchEnvironment(list []string) []string {
 		env[v.name] = cmp.Or(env[v.name], v.value)
 	}
 	maps.Copy(env, r.batch.variables)
+	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable} { // they are for the worker
+		delete(env, name)
+	}
 	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]
 	if !r.mayUse(env["TMPDIR"], unix.W_OK) {
 		env["TMPDIR"] = r.temp

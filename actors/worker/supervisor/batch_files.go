@@ -36,7 +36,7 @@ type follower struct {
 func (r *run) openBatchFiles(b *slot) (err error) {
 	spec, f := r.item.Assignment.Spec.Batch, &r.batch.files
 	if spec.Input != "" && spec.Input != os.DevNull {
-		if f.streams[0], err = r.openBatchFile(r.batchFileName(spec.Input), os.O_RDONLY); err != nil {
+		if f.streams[0], err = r.openBatchFile(r.batchFileName(spec.Input), os.O_RDONLY, 0); err != nil {
 			return err
 		}
 	}
@@ -50,13 +50,15 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 		if i == 1 && f.merged || isDevice(name) {
 			continue
 		}
-		_ = os.MkdirAll(filepath.Dir(name), 0o777) // the next error says more
-		file, err := r.openBatchFile(name, flags)
+		mask, differs := r.batchUmask()
+		_, absent := os.Lstat(name)
+		_ = os.MkdirAll(filepath.Dir(name), 0o777&^mask) // the next error says more
+		file, err := r.openBatchFile(name, flags, 0o666&^mask)
 		if err != nil {
 			return err
 		}
-		if mask, shared := r.sharingUmask(); shared {
-			_ = file.Chmod(0o666 &^ mask) // it fails for a file of an earlier attempt
+		if differs && absent != nil {
+			_ = file.Chmod(0o666 &^ mask) // the worker's umask may be stricter
 		}
 		end, _ := file.Seek(0, io.SeekEnd) // a regular file has one
 		f.streams[i+1], f.tails = file, append(f.tails, &follower{file, end, []*pipe{b.out, b.err}[i].w})
@@ -84,8 +86,8 @@ func (r *run) batchFileName(pattern string) string {
 }
 
 // openBatchFile opens a regular file. Its error fails the job, and not the worker.
-func (r *run) openBatchFile(name string, flags int) (*os.File, error) {
-	f, err := os.OpenFile(name, flags&^os.O_TRUNC|unix.O_NONBLOCK|unix.O_NOCTTY, 0o666)
+func (r *run) openBatchFile(name string, flags int, perm fs.FileMode) (*os.File, error) {
+	f, err := os.OpenFile(name, flags&^os.O_TRUNC|unix.O_NONBLOCK|unix.O_NOCTTY, perm)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file cannot be used: %v", r.denied(err))
 	}

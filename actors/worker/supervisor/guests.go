@@ -11,7 +11,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -49,6 +51,10 @@ func (r *run) makePass() error {
 			return err
 		}
 		script := "#!/bin/sh\n" + Marker + "=1 exec"
+		if a.Spec.Batch != nil {
+			job := r.batchJob()
+			script, argv = "#!/bin/sh\n"+step.EnvDir+"="+shell.Words(job.Dir)+" exec", job.RemoteShell()
+		}
 		for _, arg := range argv {
 			script += " '" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 		}

@@ -4,6 +4,8 @@ package supervisor
 
 func inheritanceFor(Hello) (in *Inheritance, impossible bool) { return nil, false }
 
+func inheritanceOf(int) *Inheritance { return nil }
+
 func ownCeiling() []uint64 { return nil }
 
 func privileged() bool { return false }

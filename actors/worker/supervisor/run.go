@@ -329,7 +329,7 @@ func (r *run) program() (program, error) {
 		return r.contain()
 	}
 	if r.batch != nil {
-		return r.batchProgram(spec), nil
+		return r.batchProgram(spec)
 	}
 	if p := r.item.Program; p != "" {
 		return program{p, spec.Command, r.environment()}, nil

@@ -32,6 +32,7 @@ func newTable(lists ...string) Table {
 	return t
 }
 
+// commonOptions are those of sbatch and srun. --ship and --shared are Entropy's own.
 const commonOptions = `account=/A acctg-freq= bb= bbf= begin=/b chdir=/D cluster-constraint= clusters=/M comment= constraint=/C container=
 	contiguous core-spec=/S cores-per-socket= cpu-freq= cpus-per-gpu= cpus-per-task=/c deadline= delay-boot= dependency=/d distribution=/m
 	error=/e exclude=/x exclusive? export= extra-node-info=/B gid= gpu-bind= gpu-freq= gpus=/G gpus-per-node= gpus-per-socket= gpus-per-task=
@@ -39,19 +40,21 @@ const commonOptions = `account=/A acctg-freq= bb= bbf= begin=/b chdir=/D cluster
 	mem-per-gpu= mincpus= network= nice? no-kill?/k nodefile=/F nodelist=/w nodes=/N ntasks=/n ntasks-per-core= ntasks-per-gpu=
 	ntasks-per-node= ntasks-per-socket= open-mode= output=/o overcommit/O oversubscribe/s partition=/p power= prefer= priority= profile=
 	propagate? qos=/q quiet/Q reboot reservation= signal= sockets-per-node= spread-job switches= tasks-per-node= test-only thread-spec=
-	threads-per-core= time=/t time-min= tmp= uid= usage use-min-nodes verbose/v version/V wckey=`
+	threads-per-core= time=/t time-min= tmp= uid= usage use-min-nodes verbose/v version/V wckey=
+	cluster= context= ntasks-per-tres= ship shared`
 
-// Sbatch returns the options of sbatch. --ship and --shared are Entropy's own.
+// Sbatch returns the options of sbatch.
 func Sbatch() Table {
 	return newTable(commonOptions, `array=/a batch= export-file= get-user-env? ignore-pbs kill-on-invalid-dep= no-requeue parsable requeue
-		wait/W wait-all-nodes= workdir= wrap= ship shared`)
+		wait/W wait-all-nodes= workdir= wrap=`)
 }
 
 // Srun returns the options of srun.
 func Srun() Table {
 	return newTable(commonOptions, `accel-bind= bcast? bcast-exclude= compress? cpu-bind= cpu_bind= disable-status/X epilog= exact het-group=
 		immediate?/I jobid= kill-on-bad-exit?/K label/l mpi= msg-timeout= multi-prog no-allocate/Z overlap preserve-env/E prolog= pty
-		quit-on-interrupt relative=/r resv-ports? send-libs? slurmd-debug= task-epilog= task-prolog= threads=/T unbuffered/u wait=/W whole x11?`)
+		quit-on-interrupt relative=/r resv-ports? send-libs? slurmd-debug= task-epilog= task-prolog= threads=/T unbuffered/u wait=/W whole x11?
+		debugger-test interactive pack-group=`)
 }
 
 // synonyms are older spellings, and excludes the options that another one replaces.
@@ -72,13 +75,16 @@ func (o Options) Has(name string) bool {
 	return ok
 }
 
-// Set gives an option, in place of earlier ones that contradict it.
+// Set gives an option, in place of earlier ones that contradict it. The values of --mail-type add up.
 func (o Options) Set(name, value string) {
 	if usual, ok := synonyms[name]; ok {
 		name = usual
 	}
 	for _, other := range excludes[name] {
 		delete(o, other)
+	}
+	if name == "mail-type" && o[name] != "" {
+		value = o[name] + "," + value
 	}
 	o[name] = value
 }
@@ -215,9 +221,11 @@ func (t Table) ParseLine(words []string, into Options) (problems []error) {
 // FromEnvironment returns the options of sbatch that SBATCH_ environment variables set.
 func FromEnvironment(getenv func(string) string) Options {
 	o, t := Options{}, Sbatch()
-	odd := map[string]string{"array": "ARRAY_INX", "mem": "MEM_PER_NODE", "time": "TIMELIMIT"}
+	odd := map[string]string{"array": "ARRAY_INX", "mem": "MEM_PER_NODE", "switches": "REQ_SWITCH", "time": "TIMELIMIT", "verbose": "DEBUG"}
 	for name := range strings.FieldsSeq(`account array constraint cpus-per-gpu error exclusive export gpus gpus-per-node gpus-per-task gres input
-		job-name mem mem-per-cpu mem-per-gpu requeue no-requeue open-mode output overcommit partition qos signal time wait ship shared`) {
+		job-name mem mem-per-cpu mem-per-gpu requeue no-requeue open-mode output overcommit partition qos signal time wait ship shared
+		acctg-freq batch clusters container core-spec delay-boot distribution get-user-env gpu-bind gpu-freq gres-flags hint ignore-pbs mem-bind
+		network no-kill power profile reservation spread-job switches thread-spec threads-per-core use-min-nodes verbose wait-all-nodes wckey`) {
 		variable, ok := odd[name]
 		if !ok {
 			variable = strings.ToUpper(strings.ReplaceAll(name, "-", "_"))

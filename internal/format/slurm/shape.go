@@ -46,7 +46,8 @@ func ceilDiv(a, b int) int { return (a + b - 1) / b }
 func (o Options) Shape() (s Shape, err error) {
 	nodes, err := o.NodeCount()
 	hosts, herr := ExpandHosts(o["nodelist"])
-	problems := []error{err, herr}
+	_, berr := ParseBinding(o["gpu-bind"])
+	problems := []error{err, herr, berr}
 	count := func(name string) int {
 		n, err := o.Count(name)
 		problems = append(problems, err)
@@ -207,7 +208,7 @@ func (o Options) Variables(s *Shape) map[string]string {
 	if o.Has("ntasks") || o.Has("ntasks-per-node") || o.Has("ntasks-per-gpu") {
 		v["SLURM_NTASKS"], v["SLURM_NPROCS"] = strconv.Itoa(s.Tasks), strconv.Itoa(s.Tasks)
 	}
-	for name := range strings.FieldsSeq(`cpus-per-gpu cpus-per-task distribution gpus gpus-per-node gpus-per-socket gpus-per-task
+	for name := range strings.FieldsSeq(`cpus-per-gpu cpus-per-task distribution gpu-bind gpus gpus-per-node gpus-per-socket gpus-per-task
 		ntasks-per-core ntasks-per-gpu ntasks-per-node ntasks-per-socket threads-per-core`) {
 		if o.Has(name) {
 			v["SLURM_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = o[name]

@@ -133,6 +133,7 @@ func TestExport(t *testing.T) {
 func FuzzOptions(f *testing.F) {
 	f.Add("-N2 -n5 --gres=gpu:a:2 --mem=1G -w a[1-2],b -t 1-2:3 --begin=now+1day --export=A='b' -o %3j")
 	f.Add("--ntasks-per-gpu 2 -é --gpus-per-task= --nice -- x")
+	f.Add("--gpu-bind=verbose,mask_gpu:0x3*2,1")
 	f.Fuzz(func(t *testing.T, line string) {
 		o := Options{}
 		Sbatch().ParseLine(strings.Fields(line), o)

@@ -20,7 +20,8 @@ type layout struct {
 	slurm.Shape
 	eligible    []int // ranks
 	cpusPerTask int
-	gpusPerTask int  // 0: the tasks of a node share its GPUs
+	binding     slurm.Binding
+	noGPUs      bool // it has asked for none
 	shared      bool // it holds nothing, and never waits
 }
 
@@ -47,16 +48,23 @@ func (j *Job) layout(o slurm.Options) (l layout, err error) {
 	if all, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS")); tasks == 0 && !o.Has("ntasks-per-node") && all > 0 { // it may be unset
 		full["ntasks"] = strconv.Itoa(min(all, (all+len(j.Nodes)-1)/len(j.Nodes)*nodes))
 	}
+	node := j.Nodes[l.eligible[0]]
+	if o.Has("ntasks-per-gpu") && tasks == 0 && node.GPUs > 0 { // the GPUs decide the number of tasks
+		delete(full, "ntasks")
+		if !namesGPUs(o) {
+			full["gpus-per-node"] = strconv.Itoa(node.GPUs)
+		}
+	}
 	if l.Shape, err = full.Shape(); err != nil {
 		return l, err
 	}
-	node := j.Nodes[l.eligible[0]]
 	l.cpusPerTask = max(perTask, 1)
 	if own, _ := strconv.Atoi(os.Getenv("SLURM_CPUS_PER_TASK")); perTask == 0 && own > 0 && own*l.TasksOn(0) <= node.CPUs { // likewise
 		l.cpusPerTask = own
 	}
-	l.gpusPerTask = gpusPerTask(o, &l.Shape, node.GPUs)
-	l.GPUs = max(l.GPUs, l.gpusPerTask*l.TasksOn(0))
+	if err := l.planGPUs(o, node.GPUs); err != nil {
+		return l, err
+	}
 	l.shared = o.Has("overlap") || o.Has("overcommit") || os.Getenv("SLURM_OVERCOMMIT") != "" || os.Getenv("SLURM_STEP_ID") != ""
 	switch {
 	case l.Nodes > len(l.eligible):
@@ -69,18 +77,6 @@ func (j *Job) layout(o slurm.Options) (l layout, err error) {
 			l.TasksOn(0)*l.cpusPerTask, node.CPUs)
 	}
 	return l, nil
-}
-
-// gpusPerTask returns how many GPUs each task has for itself, by the step's options or else the job's.
-func gpusPerTask(o slurm.Options, s *slurm.Shape, available int) int {
-	if o.Has("gpus-per-task") {
-		return s.GPUs / s.TasksOn(0)
-	}
-	own, err := slurm.Options{"gpus-per-task": os.Getenv("SLURM_GPUS_PER_TASK")}.Shape()
-	if err != nil || s.GPUs > 0 || o["gpu-bind"] == "none" || own.GPUs*s.TasksOn(0) > available {
-		return 0
-	}
-	return own.GPUs
 }
 
 // eligible returns the ranks of the nodes that a step may use.
@@ -165,10 +161,7 @@ func (s slots) try(j *Job, l *layout) (shares []share, err error) {
 // allocate waits until other steps leave enough of the job's CPUs and GPUs, and takes them.
 func (s slots) allocate(j *Job, l *layout) (shares []share, err error) {
 	if l.shared {
-		gpus := make([]int, l.GPUs)
-		for i := range gpus {
-			gpus[i] = i
-		}
+		gpus := firstGPUs(l.GPUs)
 		for _, rank := range l.eligible[:l.Nodes] {
 			shares = append(shares, share{rank, gpus})
 		}

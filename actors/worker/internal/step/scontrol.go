@@ -34,8 +34,13 @@ func (j *Job) requeue() error {
 		fmt.Fprintln(os.Stderr,
 			"scontrol: warning: the job starts again in a new copy of its directory; only a checkpoint (#ENTROPY --checkpoint) carries files over")
 	}
-	return os.WriteFile(j.Dir+"/requeue", nil, 0o600)
+	if j.Rank > 0 {
+		return j.callRelay()
+	}
+	return j.markRequeue()
 }
+
+func (j *Job) markRequeue() error { return os.WriteFile(j.Dir+"/requeue", nil, 0o600) }
 
 // lookupTimeout bounds the name lookups of one call.
 const lookupTimeout = 5 * time.Second

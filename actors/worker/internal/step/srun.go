@@ -25,8 +25,9 @@ const killGrace = 30 * time.Second
 
 // srun runs a step, and returns the highest exit code of its tasks.
 func (j *Job) srun(args []string) (int, error) {
-	o := inheritedOptions()
-	command, err := slurm.Srun().Parse(args, o)
+	o, given := inheritedOptions(), slurm.Options{}
+	command, err := slurm.Srun().Parse(args, given)
+	o.Override(given)
 	switch {
 	case err != nil:
 		return 255, err
@@ -39,13 +40,18 @@ func (j *Job) srun(args []string) (int, error) {
 	case len(command) == 0:
 		return 1, errors.New("no command given to execute")
 	}
-	limit, err := slurm.ParseLimit(cmp.Or(o["time"], "0"))
+	limit, err := parseLimits(o)
 	l, lerr := j.layout(o)
 	if err := errors.Join(err, lerr); err != nil {
 		return 1, err
 	}
-	if err := checkOptions(o, &l); err != nil {
+	if err := o.CheckStep(os.Getenv("SLURM_JOB_ID"), l.Tasks); err != nil {
 		return 1, err
+	}
+	warnOfOptions(given, command)
+	if o.Has("test-only") {
+		fmt.Fprintln(os.Stderr, "srun: the step is valid and was not started")
+		return 0, nil
 	}
 	file, err := os.OpenFile(j.Dir+"/slots", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -60,36 +66,13 @@ func (j *Job) srun(args []string) (int, error) {
 	if err != nil {
 		return 1, err
 	}
+	if len(tasks) > 1 && !o.Has("mpi") {
+		warnOfMPI(tasks[0])
+	}
+	if o.Has("pty") {
+		j.assignTerminal(tasks)
+	}
 	return j.runTasks(o, tasks, limit)
-}
-
-// inheritedOptions returns the options that environment variables set, as in Slurm.
-func inheritedOptions() slurm.Options {
-	o := slurm.Options{}
-	for option, name := range map[string]string{"cpus-per-task": "SRUN_CPUS_PER_TASK", "distribution": "SLURM_DISTRIBUTION", "export": "SRUN_EXPORT_ENV",
-		"kill-on-bad-exit": "SLURM_KILL_BAD_EXIT", "label": "SLURM_LABELIO",
-		"mpi": "SLURM_MPI_TYPE", "overlap": "SLURM_OVERLAP", "unbuffered": "SLURM_UNBUFFEREDIO"} {
-		if value := os.Getenv(name); value != "" && value != "0" {
-			o[option] = value
-		}
-	}
-	return o
-}
-
-// checkOptions refuses the options without which the tasks would do something else.
-func checkOptions(o slurm.Options, l *layout) error {
-	if mpi := o["mpi"]; mpi != "" && mpi != "none" && l.Tasks > 1 {
-		return fmt.Errorf("--mpi=%s is not supported: start MPI programs with mpirun", mpi)
-	}
-	for name := range strings.FieldsSeq("bcast container epilog het-group multi-prog prolog task-epilog task-prolog") {
-		if o.Has(name) {
-			return fmt.Errorf("--%s is not supported", name)
-		}
-	}
-	if id := o["jobid"]; id != "" && id != os.Getenv("SLURM_JOB_ID") {
-		return errors.New("--jobid is not supported: srun starts tasks only in the job that it runs in")
-	}
-	return nil
 }
 
 // tasks lays out the tasks of a step: in blocks, or in turn with --distribution=cyclic.
@@ -112,12 +95,9 @@ func (j *Job) tasks(o slurm.Options, l *layout, shares []share, command []string
 				id = node + local*len(shares)
 			}
 			ids[local] = strconv.Itoa(id)
-			t := &task{Argv: command, Dir: dir, Env: maps.Clone(env), GPUs: s.gpus, id: id, rank: s.rank}
-			if len(s.gpus) > 0 {
-				t.Env["SLURM_GPUS_ON_NODE"] = strconv.Itoa(len(s.gpus))
-			}
-			if l.gpusPerTask > 0 {
-				t.GPUs = s.gpus[local*l.gpusPerTask : (local+1)*l.gpusPerTask]
+			t := &task{Argv: command, Dir: dir, Env: maps.Clone(env), id: id, rank: s.rank}
+			if err := j.bindGPUs(t, l, s.gpus, local); err != nil {
+				return nil, err
 			}
 			t.Env["SLURM_PROCID"], t.Env["SLURM_LOCALID"], t.Env["SLURM_NODEID"] = ids[local], strconv.Itoa(local), strconv.Itoa(node)
 			t.Env["SLURMD_NODENAME"] = j.Nodes[s.rank].Name
@@ -170,12 +150,15 @@ type end struct {
 }
 
 // runTasks starts the tasks, passes signals on to them, and waits for all.
-func (j *Job) runTasks(o slurm.Options, tasks []*task, limit time.Duration) (int, error) {
+func (j *Job) runTasks(o slurm.Options, tasks []*task, limit limits) (int, error) {
 	streams := newStreams(o)
 	defer streams.close()
 	for _, t := range tasks {
 		if err := streams.connect(t, len(tasks)); err != nil {
 			return 1, err
+		}
+		if t.rank != j.Rank {
+			j.pack(t)
 		}
 	}
 	signals := make(chan os.Signal, 16)
@@ -186,6 +169,7 @@ func (j *Job) runTasks(o slurm.Options, tasks []*task, limit time.Duration) (int
 		return 1, err
 	}
 	defer os.Remove(marker)
+	defer j.relayRequeues(tasks)()
 	ends := make(chan end, len(tasks))
 	for _, t := range tasks {
 		j.start(t, ends)
@@ -194,10 +178,10 @@ func (j *Job) runTasks(o slurm.Options, tasks []*task, limit time.Duration) (int
 	return j.supervise(o, tasks, limit, signals, ends), nil
 }
 
-func (j *Job) supervise(o slurm.Options, tasks []*task, limit time.Duration, signals <-chan os.Signal, ends <-chan end) (highest int) {
-	var timeout, kill <-chan time.Time
-	if limit > 0 {
-		timeout = time.After(limit)
+func (j *Job) supervise(o slurm.Options, tasks []*task, limit limits, signals <-chan os.Signal, ends <-chan end) (highest int) {
+	var timeout, stragglers, kill <-chan time.Time
+	if limit.step > 0 {
+		timeout = time.After(limit.step)
 	}
 	send := func(s os.Signal) {
 		for _, t := range tasks {
@@ -217,10 +201,15 @@ func (j *Job) supervise(o slurm.Options, tasks []*task, limit time.Duration, sig
 		case <-timeout:
 			fmt.Fprintln(os.Stderr, "srun: error: the step has reached its time limit")
 			stop()
+		case <-stragglers:
+			fmt.Fprintf(os.Stderr, "srun: error: the first task exited %v ago, so --wait ends the others\n", limit.wait)
+			stop()
 		case <-kill:
 			send(syscall.SIGKILL)
 		case e := <-ends:
-			left--
+			if left--; stragglers == nil && limit.wait > 0 {
+				stragglers = time.After(limit.wait)
+			}
 			if highest = max(highest, e.code); e.code != 0 {
 				j.report(e)
 			}

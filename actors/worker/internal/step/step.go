@@ -8,6 +8,8 @@
 //	steps/PID  exists while that srun runs
 //	slots      its byte-range locks are the CPUs and GPUs that steps hold
 //	requeue    created by scontrol requeue
+//	relay      a FIFO with which scontrol requeue on another node calls the first
+//	local      digests of the node's own variables, as the script got them
 //	ending     created by the supervisor before it sends SIGTERM to all processes
 package step
 
@@ -20,6 +22,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // EnvDir is the environment variable that names the job's directory.
@@ -34,6 +37,8 @@ type Job struct {
 	Workdir   string `json:"workdir"`
 	Copy      bool   `json:"copy,omitempty"` // Workdir is a copy of the submitter's directory
 	NoRequeue bool   `json:"no_requeue,omitempty"`
+
+	Devices []string `json:"devices,omitempty"` // the variables that name the job's GPUs on this node, as NAME=VALUE
 }
 
 // Node is one host of a job.
@@ -50,6 +55,11 @@ func (j *Job) Create(program string) error {
 	err = errors.Join(err, os.MkdirAll(j.Bin(), 0o700), os.MkdirAll(j.Dir+"/steps", 0o700))
 	if err != nil {
 		return err
+	}
+	if j.Rank > 0 {
+		if err := syscall.Mkfifo(j.Dir+"/relay", 0o600); err != nil {
+			return err
+		}
 	}
 	names := []string{"srun", "scontrol"}
 	if isCommandLine() {
@@ -118,6 +128,10 @@ func run(name string, args []string) (int, error) {
 		return 1, fmt.Errorf("%s names a job that has ended; unset it to run a new job", EnvDir)
 	case name == "srun" && len(args) == 1 && args[0] == remoteArgument:
 		return exitNotRun, j.becomeTask()
+	case name == "srun" && len(args) > 1 && args[0] == scriptArgument:
+		return becomeScript(args[1:])
+	case name == "srun" && len(args) > 0 && args[0] == shellArgument:
+		return j.remoteShell(args[1:])
 	case name == "srun":
 		return j.srun(args)
 	}

@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 // newJob creates a batch job on one node with four CPUs and two GPUs.
 func newJob(t *testing.T, noRequeue bool) *step.Job {
 	t.Helper()
-	j := &step.Job{Dir: t.TempDir(), Workdir: t.TempDir(), Nodes: []step.Node{{Name: "n1", CPUs: 4, GPUs: 2}}, NoRequeue: noRequeue}
+	j := &step.Job{Dir: t.TempDir(), Workdir: t.TempDir(), Nodes: []step.Node{{Name: "n1", CPUs: 4, GPUs: 2}}, NoRequeue: noRequeue,
+		Devices: []string{"CUDA_VISIBLE_DEVICES=5,7", "ROCR_VISIBLE_DEVICES=2,3", "HIP_VISIBLE_DEVICES=0,1"}}
 	self, err := os.Executable()
 	if err == nil {
 		err = j.Create(self)
@@ -62,6 +63,14 @@ func TestSrun(t *testing.T) {
 		"output files":       {`srun -n2 -o out/%t printenv SLURM_PROCID; grep . out/*`, "out/0:0\nout/1:1\n", 0},
 		"truncate or append": {`echo a >f; srun -o f echo b; srun -o f --open-mode append echo c; cat f`, "b\nc\n", 0},
 		"a GPU for each":     {`srun -n2 -l --gpus-per-task 1 printenv CUDA_VISIBLE_DEVICES`, "0: 5\n1: 7\n", 0},
+		"tasks per GPU":      {`srun -l --ntasks-per-gpu 2 printenv CUDA_VISIBLE_DEVICES`, "0: 5\n1: 5\n2: 7\n3: 7\n", 0},
+		"a map of GPUs":      {`srun -n3 -l --gpu-bind map_gpu:1,0 printenv CUDA_VISIBLE_DEVICES`, "0: 7\n1: 5\n2: 7\n", 0},
+		"no binding":         {`srun -n2 --gpus-per-task 1 --gpu-bind none printenv CUDA_VISIBLE_DEVICES`, "5,7\n5,7\n", 0},
+		"no GPUs":            {`srun --gres none printenv CUDA_VISIBLE_DEVICES`, "\n", 0},
+		"another job's GPU":  {`CUDA_VISIBLE_DEVICES=0 srun printenv CUDA_VISIBLE_DEVICES`, "5,7\n", 0},
+		"AMD":                {`srun -n2 --gpus-per-task 1 sh -c 'echo $ROCR_VISIBLE_DEVICES $HIP_VISIBLE_DEVICES'`, "2 0\n3 0\n", 0},
+		"output of one":      {`srun -n2 -o 1 printenv SLURM_PROCID`, "1\n", 0},
+		"mpi4py":             {`echo 'from mpi4py import MPI' >a.py; for o in -n2 -n1 '-n2 --mpi=none'; do srun $o true a.py; done 2>&1 | grep -c mpirun`, "1\n", 0},
 		"overcommit":         {`srun -n5 --overcommit true`, "", 0},
 		"highest exit code": {`srun -n2 sh -c 'exit $((SLURM_PROCID + 3))'`,
 			"srun: error: n1: task 0: Exited with exit code 3\nsrun: error: n1: task 1: Exited with exit code 4\n", 4},
@@ -88,18 +97,21 @@ func TestSrun(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	j := newJob(t, true)
 	for script, want := range map[string]string{
-		"srun":                         "no command given",
-		"srun -N2 true":                "needs 2 nodes, but the job has only 1",
-		"srun -n3 -c2 true":            "needs 6 on a node, but the job has 4",
-		"srun --gpus 3 true":           "needs 3 GPUs on a node, but the job has 2",
-		"srun -w n2 true":              "node n2 is not part of the job",
-		"srun -x n1 true":              "leave none of the job's nodes",
-		"srun -n2 --mpi=pmix true":     "start MPI programs with mpirun",
-		"srun --multi-prog conf":       "--multi-prog is not supported",
-		"srun --jobid 18 true":         "only in the job that it runs in",
-		"ENTROPY_BATCH=$PWD srun true": "names a job that has ended",
-		"scontrol requeue 17":          "submitted with --no-requeue",
-		"scontrol requeue 18":          "supports only show hostnames, and requeue of the job itself",
+		"srun":                                "no command given",
+		"srun -N2 true":                       "needs 2 nodes, but the job has only 1",
+		"srun -n3 -c2 true":                   "needs 6 on a node, but the job has 4",
+		"srun --gpus 3 true":                  "needs 3 GPUs on a node, but the job has 2",
+		"srun -n2 --gpu-bind map_gpu:2 true":  "numbered from 0 to 1",
+		"srun -n3 --gpu-bind per_task:1 true": "needs more GPUs",
+		"srun --gpu-bind single:0 true":       "invalid --gpu-bind",
+		"srun -w n2 true":                     "node n2 is not part of the job",
+		"srun -x n1 true":                     "leave none of the job's nodes",
+		"srun -n2 --mpi=pmix true":            "start MPI programs with mpirun",
+		"srun --multi-prog conf":              "--multi-prog is not supported",
+		"srun --jobid 18 true":                "only in the job that it runs in",
+		"ENTROPY_BATCH=$PWD srun true":        "names a job that has ended",
+		"scontrol requeue 17":                 "submitted with --no-requeue",
+		"scontrol requeue 18":                 "supports only show hostnames, and requeue of the job itself",
 	} {
 		if got, code := run(t, j, script); code == 0 || !strings.Contains(got, want) {
 			t.Errorf("%s: exit %d, output %q; want %q", script, code, got, want)

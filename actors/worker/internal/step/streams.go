@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 // streams connects the tasks of a step with files, or with srun's own input and output.
@@ -32,9 +33,27 @@ func (s *streams) close() {
 	}
 }
 
+// assignTerminal carries out --pty: task 0 gets srun's terminal, and the others have no input or output.
+func (j *Job) assignTerminal(tasks []*task) {
+	if _, ok := terminal.Is(os.Stdin); !ok {
+		warnf("--pty is ignored; standard input is not a terminal")
+		return
+	}
+	for _, t := range tasks[1:] {
+		t.detached = true
+	}
+	if tasks[0].terminal = tasks[0].rank == j.Rank; !tasks[0].terminal {
+		warnf("--pty is not supported on another node; task 0 gets the input without a terminal")
+	}
+}
+
 // connect sets the streams of one of a step's tasks.
 func (s *streams) connect(t *task, tasks int) (err error) {
-	out, err := s.output(t, s.options["output"], os.Stdout)
+	if t.terminal {
+		t.stdin, t.stdout, t.stderr, t.done = os.Stdin, os.Stdout, os.Stderr, func() {}
+		return nil
+	}
+	out, err := s.output(t, tasks, s.options["output"], os.Stdout)
 	if err != nil {
 		return err
 	}
@@ -42,7 +61,7 @@ func (s *streams) connect(t *task, tasks int) (err error) {
 	if s.options.Has("output") {
 		usual = out
 	}
-	bad, err := s.output(t, s.options["error"], usual)
+	bad, err := s.output(t, tasks, s.options["error"], usual)
 	if err != nil {
 		return err
 	}
@@ -77,20 +96,18 @@ func (s *streams) connect(t *task, tasks int) (err error) {
 }
 
 func (t *task) fileName(pattern string) string {
-	name := slurm.FileName(pattern, func(name string) string { return t.Env[name] })
-	if filepath.IsAbs(name) {
-		return name
-	}
-	return filepath.Join(t.Dir, name)
+	return t.abs(slurm.FileName(pattern, func(name string) string { return t.Env[name] }))
 }
 
-// output opens the file of an --output or --error option.
-func (s *streams) output(t *task, pattern string, usual *os.File) (*os.File, error) {
-	if pattern == "" || pattern == "all" {
+// output opens the file of an --output or --error option. A number selects the task whose output is shown.
+func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*os.File, error) {
+	only, err := strconv.Atoi(pattern)
+	isTask := err == nil && only >= 0 && only < tasks
+	if !t.detached && (pattern == "" || pattern == "all" || isTask && only == t.id) {
 		return usual, nil
 	}
 	name := t.fileName(pattern)
-	if pattern == "none" {
+	if t.detached || pattern == "none" || isTask {
 		name = os.DevNull
 	}
 	if f := s.files[name]; f != nil {
@@ -117,6 +134,8 @@ func (s *streams) input(t *task, tasks int) (*os.File, error) {
 	pattern := s.options["input"]
 	only, notNumber := strconv.Atoi(pattern)
 	switch all := pattern == "" || pattern == "all"; {
+	case t.detached:
+		return os.Open(os.DevNull)
 	case all && tasks == 1, notNumber == nil && only == t.id:
 		return os.Stdin, nil
 	case pattern == "none", notNumber == nil:

@@ -3,4 +3,4 @@ package step
 import "syscall"
 
 // endWithParent does nothing here: the tasks of an srun that is killed run until the job ends.
-func endWithParent() *syscall.SysProcAttr { return nil }
+func endWithParent() *syscall.SysProcAttr { return new(syscall.SysProcAttr) }

@@ -23,7 +23,7 @@ var (
 	// connectionVariables let a job's own calls of sbatch and squeue find the control plane. None is a secret.
 	connectionVariables = []string{"ENTROPY_SERVER", "ENTROPY_TOKEN_FILE", "ENTROPY_CA_FILE", "ENTROPY_USE_PROXY"}
 	// launcherVariable matches what a job is given for mpirun, and what says which GPUs it has.
-	launcherVariable = lazyregexp.New(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
+	launcherVariable = lazyregexp.New(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|HIP|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
 )
 
 // setEnvironment adds the exported variables to those of the script's #ENTROPY lines.

@@ -18,9 +18,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/propagate"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -128,6 +130,9 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 		return cli.Usagef("a batch script cannot have --image or --handler; use entropy submit for it")
 	}
 	f.Spec.Name, f.Spec.Retry.MaxAttempts = cmp.Or(f.Spec.Name, name), cmp.Or(f.Spec.Retry.MaxAttempts, 1)
+	if err := b.checkAccount(ctx); err != nil {
+		return err
+	}
 	chosen := f.Spec.Cwd
 	f.Spec.Cwd = ""
 	if b.sub, b.files, err = submit.Prepare(ctx, b.a, f, append([]string{"./" + submit.ScriptName}, args...)); err != nil {
@@ -145,12 +150,31 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	}
 	spec.AnyOf, spec.Batch = b.script.Translation.AnyOf, &entropy.Batch{User: b.loginName(), Comment: b.script.Options["comment"], Variables: b.variables()}
 	for _, step := range []func() error{b.setFiles, b.setSignal, b.setLimits, b.setMail, b.setEnvironment,
-		func() error { return b.setSingleton(ctx) }, func() error { return b.place(ctx, chosen) }, spec.Validate} {
+		func() error { return b.setSingleton(ctx) }, func() error { return b.place(ctx, chosen) }, b.recordParents, spec.Validate} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// checkAccount ignores an --account that the caller cannot submit to. Scripts name the accounts of other sites.
+func (b *batchJob) checkAccount(ctx context.Context) error {
+	account, spec := b.script.Options["account"], &b.script.Flags.Spec
+	if account == "" || spec.Tenant != account {
+		return nil
+	}
+	service, err := b.a.Connect()
+	if err != nil {
+		return err
+	}
+	var me identity
+	me.SessionInfo, err = cli.Patiently(ctx, b.a, func() (entropy.SessionInfo, error) { return service.Session(ctx) })
+	if own := me.within(); err == nil && own != "" && own != account {
+		b.a.Notef("--account=%s is ignored; your jobs belong to tenant %s", cli.Printable(account), own)
+		spec.Tenant, b.script.Options["account"] = own, own
+	}
+	return err
 }
 
 // outerJob returns the job in which the command runs, or nil if there is none that the caller can see.
@@ -188,8 +212,21 @@ func (b *batchJob) variables() map[string]string {
 	if export := b.script.Options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
 		v["SLURM_EXPORT_ENV"] = export
 	}
+	propagate.Record(v)
+	v[propagate.Umask] = cmp.Or(b.a.Env(propagate.Umask), v[propagate.Umask])
+	if !b.script.Options.PropagatesStack() {
+		delete(v, propagate.Stack)
+	}
 	submit.SetArrayVariables(v, b.sub.Array)
 	return v
+}
+
+// recordParents lets workers recognize a shared directory that is replaced while the job waits.
+func (b *batchJob) recordParents() error {
+	if spec := &b.sub.Spec; spec.Project == nil && spec.Batch.Dir.Inode != 0 {
+		spec.Batch.Variables[dirid.ParentsVariable] = dirid.Parents(&spec.Batch.Dir)
+	}
+	return nil
 }
 
 // setFiles sets the files of the script's standard streams.

@@ -22,8 +22,8 @@ your environment. See docs/jobs/slurm.md.`
 
 // stepOptions are passed on to the srun inside the job; plainOptions have nothing to change.
 var (
-	stepOptions  = strings.Fields("distribution error input kill-on-bad-exit label mpi multi-prog open-mode output")
-	plainOptions = strings.Fields("cpu-bind exact overlap preserve-env pty unbuffered")
+	stepOptions  = strings.Fields("distribution error gpu-bind input kill-on-bad-exit label mpi open-mode output unbuffered wait")
+	plainOptions = strings.Fields("exact overlap preserve-env pty")
 )
 
 // srunCommand returns Slurm's srun, for use outside a job.
@@ -48,6 +48,9 @@ func srunCommand(a *cli.App) *cobra.Command {
 			}
 			return err
 		}
+		if o.Has("test-only") {
+			return nil
+		}
 		ended := jobcmd.Attend(ctx, a, b.service, b.id, tty, true)
 		ctx = context.WithoutCancel(ctx)
 		j, err := b.service.Job(ctx, b.id)
@@ -64,6 +67,9 @@ func srunCommand(a *cli.App) *cobra.Command {
 // prepareCommand builds a batch job whose script runs the command, and whose output is not redirected.
 func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []string) error {
 	shape, err := o.Shape()
+	if err == nil {
+		err = o.CheckStep("", shape.Tasks)
+	}
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}
@@ -77,15 +83,18 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 			step += " --" + name
 		case slices.Contains(stepOptions, name):
 			step += " " + shell.Words("--"+name+"="+o[name])
-		case slices.Contains(plainOptions, name) || name == "wait":
-		case why != "":
+		case slices.Contains(plainOptions, name):
+		case why != "" && name != "cpu-bind": // whether that has a warning depends on its value
 			b.a.Notef("--%s is ignored; %s", name, why)
 		default:
 			b.given[name] = o[name]
 		}
 	}
 	exports := `SLURM_NTASKS="${SLURM_NTASKS:-1}"`
-	if step != "" || shape.Tasks > 1 {
+	if step != "" || shape.Tasks > 1 || o.Has("signal") { // only steps get that signal
+		if o.Has("pty") {
+			step += " --pty --input=0 --unbuffered" // a worker of an earlier release obeys only the last two
+		}
 		step = " srun" + step + " --"
 	} else { // the command is the step
 		exports += " SLURM_STEP_ID=0 SLURM_STEPID=0"

@@ -176,7 +176,7 @@ var setup = lazyregexp.New(`^(set|shopt|export|unset|alias|module|ml|source|\.|u
 func (s *script) read(n int, line string, header, comments bool) error {
 	for _, mark := range []string{directiveMark, slurmMark, pbsMark} {
 		rest, ok := strings.CutPrefix(line, mark)
-		if !ok || rest != "" && rest[0] != ' ' && rest[0] != '\t' {
+		if !ok || rest != "" && rest[0] != ' ' && rest[0] != '\t' && (rest[0] != '-' || mark == directiveMark) { // Slurm needs no space
 			continue
 		}
 		if mark == directiveMark && !header || mark != directiveMark && !comments {

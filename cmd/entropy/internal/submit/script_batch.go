@@ -33,8 +33,8 @@ type BatchScript struct {
 func (b *BatchScript) Close() { os.RemoveAll(b.tmp) }
 
 // batchOptions are the options of sbatch that have an effect beyond translatedOptions, or need none.
-var batchOptions = strings.Fields(`chdir comment deadline error exclude export export-file get-user-env ignore-pbs input mail-type mail-user nodefile
-	open-mode output parsable quiet shared ship signal test-only verbose wait wait-all-nodes wrap`)
+var batchOptions = strings.Fields(`chdir comment deadline distribution error exclude export export-file gpu-bind ignore-pbs input mail-type mail-user
+	nodefile open-mode output parsable propagate quiet shared ship signal test-only wait wait-all-nodes wrap`)
 
 // UnusableForSbatch returns why sbatch ignores an option, or "".
 func UnusableForSbatch(option string) string {
@@ -42,7 +42,16 @@ func UnusableForSbatch(option string) string {
 		return ""
 	}
 	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
-		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
+		"get-user-env": "start the script with #!/bin/bash -l to read the login files",
+		"qos":          "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
+}
+
+// unusableInScript is like [UnusableForSbatch], for an #SBATCH line.
+func unusableInScript(option string) string {
+	if option == "wrap" {
+		return "it works only on the command line"
+	}
+	return UnusableForSbatch(option)
 }
 
 // Read merges the options of the script with those that were given, and turns them into flags.
@@ -57,8 +66,10 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	if err := cmp.Or(os.WriteFile(s.shipped, text, 0o700), s.readHeader()); err != nil {
 		return err
 	}
-	lines := slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark && given.Has("ignore-pbs") })
-	own, notes := readForeign(path, lines, UnusableForSbatch)
+	own, notes := readForeign(path, s.foreign, unusableInScript)
+	if given.Has("ignore-pbs") || own.Has("ignore-pbs") {
+		own, notes = readForeign(path, slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }), unusableInScript)
+	}
 	b.Options = maps.Clone(own)
 	b.Options.Override(given)
 	if err := b.readNodeFile(); err != nil {
@@ -67,7 +78,7 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	if b.Translation, err = translate(b.Options, a.Now()); err != nil {
 		return err
 	}
-	for _, note := range slices.Concat(notes, s.late, b.Translation.notes) {
+	for _, note := range slices.Concat(notes, s.late, b.Translation.notes, b.Options.Caveats()) {
 		a.Notef("%s", cli.Printable(note))
 	}
 	// The #ENTROPY lines override the #SBATCH lines, and are overridden by what the command line changed.

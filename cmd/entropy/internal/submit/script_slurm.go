@@ -16,7 +16,7 @@ import (
 // translatedOptions are the options of Slurm that become flags of entropy submit, or need none.
 var translatedOptions = strings.Fields(`account array begin constraint cpus-per-gpu cpus-per-task dependency gpus gpus-per-node gpus-per-socket
 	gpus-per-task gres hold job-name mem mem-per-cpu mem-per-gpu mincpus nice no-requeue nodelist nodes ntasks ntasks-per-gpu ntasks-per-node
-	overcommit partition priority requeue time wckey`)
+	overcommit partition priority requeue time`)
 
 // translation builds the flags of entropy submit that mean the same as options of Slurm.
 type translation struct {
@@ -144,7 +144,7 @@ func (t *translation) times(now time.Time) error {
 	if limit > 0 {
 		t.add("run-timeout", limit.String())
 	}
-	t.add("array", t.options["array"])
+	t.add("array", strings.NewReplacer("[", "", "]", "").Replace(t.options["array"])) // Slurm allows [0-32]%20
 	if !t.options.Has("begin") {
 		return nil
 	}

@@ -1,0 +1,72 @@
+package step
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/worker/guest"
+)
+
+// Only the first node can requeue the job, and the others cannot connect to it. So srun keeps a
+// shell on each node of its step, which exits when scontrol opens the FIFO there. srun then records
+// the request on the first node, and confirms it. The shell ends with srun's connection.
+const (
+	relayListen  = `echo; : <"$` + EnvDir + `/relay"`
+	relayConfirm = `: >"$` + EnvDir + `/requeue"`
+
+	relayTimeout = 20 * time.Second
+	relayPoll    = 20 * time.Millisecond
+)
+
+// relayRequeues serves the other nodes that have tasks, until the process exits. The returned
+// function waits until it has connected to them, because a node logs an aborted handshake.
+func (j *Job) relayRequeues(tasks []*task) (wait func()) {
+	var connecting sync.WaitGroup
+	served := map[int]bool{j.Rank: true}
+	for _, t := range tasks {
+		if !served[t.rank] && !j.NoRequeue {
+			served[t.rank] = true
+			connecting.Add(1)
+			go j.relay(t.rank, sync.OnceFunc(connecting.Done))
+		}
+	}
+	return connecting.Wait
+}
+
+func (j *Job) relay(rank int, connected onWrite) {
+	defer connected()
+	run := func(script string) bool {
+		code, err := guest.Run(j.Pass, rank, guest.Command{Shell: script, Stdin: strings.NewReader(""), Stdout: connected, Stderr: io.Discard})
+		return err == nil && code == 0
+	}
+	if run(relayListen) && j.markRequeue() == nil { // scontrol reports a failure
+		run(relayConfirm)
+	}
+}
+
+// onWrite is a writer that calls the function and discards the data.
+type onWrite func()
+
+// Write implements io.Writer.
+func (f onWrite) Write(p []byte) (int, error) {
+	f()
+	return len(p), nil
+}
+
+// callRelay asks the first node to requeue the job, and waits for its confirmation.
+func (j *Job) callRelay() error {
+	for deadline := time.Now().Add(relayTimeout); !j.WantsRequeue(); time.Sleep(relayPoll) {
+		if time.Now().After(deadline) {
+			return errors.New("the job's first node has not confirmed the requeue; call scontrol requeue in the script, or in a task of a running srun")
+		}
+		if f, err := os.OpenFile(j.Dir+"/relay", os.O_WRONLY|syscall.O_NONBLOCK, 0); err == nil { // it fails until the shell listens
+			f.Close()
+		}
+	}
+	return nil
+}

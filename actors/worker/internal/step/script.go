@@ -1,0 +1,54 @@
+package step
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy/internal/host/propagate"
+)
+
+// scriptArgument makes srun become the job's script.
+const scriptArgument = "--batch-script"
+
+// Propagating returns a command that applies the variables of package propagate, and then becomes
+// argv. /bin/sh cannot do that: dash drops exported functions, such as module.
+func (j *Job) Propagating(argv []string) []string {
+	return append([]string{j.Bin() + "/srun", scriptArgument}, argv...)
+}
+
+// becomeScript returns only if the script cannot be executed, with the exit code of a shell.
+func becomeScript(argv []string) (int, error) {
+	env := envMap(os.Environ())
+	applySettings(env)
+	err := syscall.Exec(argv[0], argv, envList(env))
+	if errors.Is(err, syscall.ENOENT) {
+		return 127, errors.New("the interpreter in the script's #! line is not installed on this worker")
+	}
+	return 126, fmt.Errorf("execute the script: %w", err)
+}
+
+// applySettings takes the umask and the stack limit out of env, and sets them.
+func applySettings(env map[string]string) {
+	if err := propagate.Apply(env); err != nil {
+		warnf("%s: %v", env["SLURMD_NODENAME"], err)
+	}
+}
+
+func envMap(list []string) map[string]string {
+	env := make(map[string]string, len(list))
+	for _, entry := range list {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	return env
+}
+
+func envList(env map[string]string) (list []string) {
+	for name, value := range env {
+		list = append(list, name+"="+value)
+	}
+	return list
+}

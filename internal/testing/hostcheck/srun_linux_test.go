@@ -1,0 +1,58 @@
+package hostcheck
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+// The tasks on a second host, which has its own /tmp, get the script's settings and can requeue the job.
+func TestTasksOnAnotherHost(t *testing.T) {
+	testenv.Program(t, "/usr/bin/mpiexec.mpich")
+	testenv.Program(t, "/usr/bin/mpiexec.openmpi")
+	t.Parallel()
+	bed := testbed.New(t)
+	one, two := bed.AddHost("one"), bed.AddHost("two")
+	one.Control("--lease-ttl 10m")
+	one.Worker("n1", "--limits off --run-as worker")
+	two.Worker("n2", "--limits off --run-as worker")
+	one.Sh("mkdir lab")
+	run := func(script string) string {
+		out, err := one.Try("cd lab; entropy sbatch --ship -Q -W -w n1,n2 -o out <<'END'\n#!/bin/bash\n%s\nEND", script)
+		if err != nil {
+			t.Errorf("%s: %v: %s", script, err, out)
+		}
+		return strings.TrimSpace(bed.Read("lab/out"))
+	}
+	for _, launcher := range []string{"srun", "mpiexec.mpich", "mpiexec.openmpi"} {
+		got := run(`export A='a b' GLOO_SOCKET_IFNAME=ib0 ENTROPY_MINE=1 TMPDIR=$TMPDIR/sub; mkdir $TMPDIR; umask 027; ulimit -Ss 4320
+			` + launcher + ` sh -c 'cd $TMPDIR && echo $SLURMD_NODENAME $ENTROPY_RANK $A $GLOO_SOCKET_IFNAME $ENTROPY_MINE ${PWD##*/} $(umask; ulimit -s)' | sort`)
+		if want := "n1 0 a b ib0 1 sub 0027 4320\nn2 1 a b ib0 1 sub 0027 4320"; got != want {
+			t.Errorf("%s printed:\n%s\nwant:\n%s", launcher, got, want)
+		}
+		for _, then := range []string{"true", "sleep 600"} {
+			got = run(`[ -z "$SLURM_RESTART_COUNT" ] || exec echo restart $SLURM_RESTART_COUNT
+				` + launcher + ` sh -c '[ $ENTROPY_RANK = 0 ] || { $(command -v scontrol | grep ^$ENTROPY_BATCH) requeue $SLURM_JOB_ID && ` + then + `; }'`)
+			if !strings.HasSuffix(got, "restart 1") {
+				t.Errorf("a requeue under %s, followed by %s: %s", launcher, then, got)
+			}
+		}
+	}
+}
+
+// A worker that joins later does not take its own directory with the same path for a replacement.
+func TestAnotherHostsDirectory(t *testing.T) {
+	t.Parallel()
+	bed := testbed.New(t)
+	one, two := bed.AddHost("one"), bed.AddHost("two")
+	one.Control("--lease-ttl 10m")
+	one.Worker("n1", "--limits off --run-as worker")
+	one.Sh("mkdir -p /tmp/a/b && cd /tmp/a/b && entropy sbatch --hold --wrap 'touch here' && entropy drain n1")
+	two.Sh("mkdir -p /tmp/a/b")
+	two.Worker("n2", "--limits off --run-as worker")
+	one.Sh("entropy release 1")
+	one.Until("{ entropy job 1; entropy explain 1; } | grep 'another directory with that path'")
+	two.Sh("test ! -e /tmp/a/b/here")
+}
