@@ -1,0 +1,106 @@
+package journeys
+
+import (
+	_ "embed"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+//go:embed testdata/slurm-options.txt
+var optionProofs string
+
+// optionProbe prints what an option can change.
+const optionProbe = `#!/bin/sh
+echo "task $SLURM_PROCID on $SLURMD_NODENAME has [$CUDA_VISIBLE_DEVICES] in $PWD, stack $(ulimit -s)"
+env; echo complaint >&2
+if [ -t 0 ]; then echo terminal; else cat; fi
+[ -n "$INSIDE" ] || entropy job $ENTROPY_JOB_ID -o json | tr -d ' \n'
+`
+
+// optionPlaces are the places where an option can be written. Each has a script that uses $OPTION
+// there, beside $OTHERS, which may end with a command for srun.
+var optionPlaces = []struct{ name, command, script string }{
+	{"sbatch", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\nprobe\n' | sbatch -W $OPTION $OTHERS`},
+	{"script", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\n#SBATCH %s\nprobe\n' "$OPTION" | sbatch -W $OTHERS`},
+	{"srun", "srun", `srun $OPTION $OTHERS probe`},
+	{"step", "srun", `INSIDE=1 sbatch -W ${JOB:--n 4 --gres=gpu:2} --wrap 'srun $OPTION $OTHERS probe'`},
+}
+
+// TestEverySlurmOption takes the options of sbatch and srun from Slurm's own programs. In each place,
+// an option must have the effect that testdata/slurm-options.txt lists, or be named in a warning or an error.
+func TestEverySlurmOption(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	reference, c := startSlurm(t), startEntropy(t)
+	c.install("bin/probe", []byte(optionProbe))
+	c.install("bin/straggle", []byte("#!/bin/sh\n[ $SLURM_PROCID = 1 ] && exec sleep 600\n"))
+	for _, place := range optionPlaces {
+		listed, _ := reference.shell(place.command + " --=").CombinedOutput() // an empty name is an abbreviation of all
+		names := regexp.MustCompile(`'--(\w[\w-]*)'`).FindAllStringSubmatch(string(listed), -1)
+		if len(names) < 100 {
+			t.Fatalf("Slurm lists %d options: %s", len(names), listed)
+		}
+		table := map[string]slurm.Table{"sbatch": slurm.Sbatch(), "srun": slurm.Srun()}[place.command]
+		for _, m := range names {
+			t.Run(place.name+"/"+m[1], func(t *testing.T) {
+				t.Parallel()
+				o, known := table[m[1]]
+				if !known {
+					t.Fatal("the option is unknown")
+				}
+				p := proofOf(place.name, m[1], o)
+				if out := c.tryOption(place.script, p.option, p.others); !p.shows.MatchString(out) {
+					t.Errorf("%s %s does not show %s:\n%s", p.option, p.others, p.shows, out)
+				}
+				if p.differs && p.shows.MatchString(c.tryOption(place.script, "", p.others)) {
+					t.Errorf("%s also shows without the option, so it proves nothing", p.shows)
+				}
+			})
+		}
+	}
+}
+
+// optionProof is a use of an option, and what it must show.
+type optionProof struct {
+	option, others string
+	shows          *regexp.Regexp
+	differs        bool // it must not show that without the option
+}
+
+// proofOf returns the first proof that is listed for an option in a place, or else one that expects a message.
+func proofOf(place, name string, o slurm.Option) optionProof {
+	for line := range strings.Lines(optionProofs) {
+		f := regexp.MustCompile(` +\| +`).Split(strings.TrimSpace(line), 3)
+		if len(f) < 3 || line[0] == '#' {
+			continue
+		}
+		places := strings.NewReplacer("all", "sbatch script srun step", "job", "sbatch script srun").Replace(f[0])
+		option, others, _ := strings.Cut(f[1], " ")
+		if strings.Contains(places, place) && strings.HasPrefix(option+"=", "--"+name+"=") {
+			pattern, only := strings.CutPrefix(f[2], "only ")
+			return optionProof{option, others, regexp.MustCompile("(?m)" + pattern), !only}
+		}
+	}
+	p := optionProof{option: "--" + name, others: "--test-only"}
+	if o.Value {
+		p.option += "=1"
+	}
+	p.shows = regexp.MustCompile("--" + strings.ReplaceAll(name, "_", "-") + `(=1)? is (ignored|not supported)`)
+	return p
+}
+
+// tryOption runs the script of a place in a new directory, and returns its messages and files.
+func (c *cluster) tryOption(script, option, others string) string {
+	others, job, _ := strings.Cut(others, "in ")
+	out, _ := c.shell(fmt.Sprintf(`cd $(mktemp -d -p .); mkdir sub; echo old >old.txt
+		echo n2 >sub/nodes; printf 'FROM=file\0INSIDE=1\0PATH=%%s\0' "$PATH" >sub/env
+		ulimit -Ss 4320
+		export OPTION=%q OTHERS=%q JOB=%q ENTROPY_TOKEN_FILE=$HOME/.local/state/entropy/admin.token
+		{ %s; tail -v -n +1 *.*; } 2>&1 | grep -v ^OPTION=`, option, others, job, script)).Output() // the caller checks the output
+	return string(out)
+}
