@@ -20,7 +20,7 @@ func TestTasksOnAnotherHost(t *testing.T) {
 	two.Worker("n2", "--limits off --run-as worker")
 	one.Sh("mkdir lab")
 	run := func(script string) string {
-		out, err := one.Try("cd lab; entropy sbatch --ship -Q -W -w n1,n2 -o out <<'END'\n#!/bin/bash\n%s\nEND", script)
+		out, err := one.Try("cd lab; unset TMPDIR; entropy sbatch --ship -Q -W -w n1,n2 -o out <<'END'\n#!/bin/bash\n%s\nEND", script)
 		if err != nil {
 			t.Errorf("%s: %v: %s", script, err, out)
 		}
@@ -49,7 +49,7 @@ func TestAnotherHostsDirectory(t *testing.T) {
 	one, two := bed.AddHost("one"), bed.AddHost("two")
 	one.Control("--lease-ttl 10m")
 	one.Worker("n1", "--limits off --run-as worker")
-	one.Sh("mkdir -p /tmp/a/b && cd /tmp/a/b && entropy sbatch --hold --wrap 'touch here' && entropy drain n1")
+	one.Sh("mkdir -p /tmp/a/b && cd /tmp/a/b && entropy sbatch --hold --wrap 'touch here' && entropy worker drain n1")
 	two.Sh("mkdir -p /tmp/a/b")
 	two.Worker("n2", "--limits off --run-as worker")
 	one.Sh("entropy release 1")
