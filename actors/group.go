@@ -61,6 +61,14 @@ func (s *System) acceptGroup(ctx context.Context, r *admission.Request, g *entro
 	if r.DryRun() {
 		return nil, s.newAcceptance(g, keys, tickets).look(ctx)
 	}
+	if hasSingleton(g) {
+		s.singletons.Lock()
+		defer s.singletons.Unlock()
+		if err := s.chainSingletons(ctx, g, r.Owner()); err != nil {
+			return nil, err
+		}
+		ctx = context.WithoutCancel(ctx) // keep the lock until the outcome is known
+	}
 	if inherits(g) || slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
 		s.removal.RLock() // dependencies and inherited checkpoints must still exist at the commit
 		defer s.removal.RUnlock()

@@ -51,7 +51,7 @@ func (s *System) submit(ctx context.Context, r *admission.Request, subs []entrop
 		return nil, err
 	}
 	create := s.submitEach
-	if entropy.Grouped(subs) || r.DryRun() {
+	if entropy.Grouped(subs) || r.DryRun() || slices.ContainsFunc(subs, func(sub entropy.Submission) bool { return isSingleton(&sub.Spec) }) {
 		create = s.submitGroup
 	}
 	if r.Actor() != nil {

@@ -55,6 +55,7 @@ type System struct {
 	extensions leases.Extensions
 	policy     atomic.Pointer[entropy.Policy]
 	removal    sync.RWMutex // see RemovalLock
+	singletons sync.Mutex   // see chainSingletons
 	refusals   refusals
 	bell       *bell.Bell
 	tunnels    *tunnel.Broker

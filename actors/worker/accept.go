@@ -445,6 +445,10 @@ func (s *session) startOn(ctx context.Context, ex executor, items []supervisor.S
 // from and its secrets first. What cannot be fetched is given back; what takes longer than the fabric waits for an ACK is ACKed
 // meanwhile.
 func (s *session) takeWithInputs(a entropy.Assignment) {
+	if err := s.n.checkUnlocked(s.ctx, &a); err != nil {
+		s.refuse([]entropy.Refusal{refusal(&a, err, true)})
+		return
+	}
 	fetched := make(chan error, 1)
 	defer s.n.secrets.Delete(a.AssignmentID)
 	ctx, cancel := s.n.fetches.begin(s.ctx, a.AssignmentID)

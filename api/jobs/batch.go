@@ -107,12 +107,16 @@ func (s *JobSpec) validateBatch(bad plain.Report) {
 	}
 }
 
-// restarts returns how many attempts may have started and have ended. Attempts that are no longer on record count.
+// restarts returns how many attempts may have started and have ended. Attempts that are no longer on record count,
+// unless they came after the last start.
 func (j *Job) restarts() int {
-	n := j.Attempt - len(j.Attempts)
+	n := 0
 	for i := range j.Attempts {
 		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" || t.lostGrant() {
 			n++
+		}
+		if t := &j.Attempts[i]; t.AssignmentID == j.LastAcked {
+			n += t.Number - 1 - i
 		}
 	}
 	return n

@@ -42,7 +42,7 @@ func (j *Job) afterRefusal(now time.Time) []JobEvent {
 
 // explainRefusals gives the worker's reason for a job that keeps coming back.
 func (j *Job) explainRefusals(add func(code, fix, format string, args ...any)) {
-	if n, last := j.Refusals(); n >= promptRefusals && last.Message != "" && !j.State.Terminal() {
+	if n, last := j.Refusals(); n >= promptRefusals && last.Message != "" && j.State != Running && !j.State.Terminal() {
 		add(HurdleBackoff, "", "workers keep refusing it; %s said: %s", last.WorkerID, last.Message)
 	}
 }

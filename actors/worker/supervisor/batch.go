@@ -277,7 +277,7 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
-	warnAt := r.began + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
+	warnAt := r.began + r.lockWait + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
 	tick := time.NewTicker(batchPoll)
 	defer tick.Stop()
 	for {

@@ -50,6 +50,9 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 		if i == 1 && f.merged || isDevice(name) {
 			continue
 		}
+		if err := r.keepOldOutput(pattern, b.err.w); err != nil {
+			return err
+		}
 		mask, differs := r.batchUmask()
 		_, absent := os.Lstat(name)
 		_ = os.MkdirAll(filepath.Dir(name), 0o777&^mask) // the next error says more

@@ -32,7 +32,8 @@ type run struct {
 	place     *place // nil: its directories are never passed on
 	untouched bool   // it has ended and left no trace in its place
 
-	began time.Duration // on the boot clock
+	began    time.Duration // on the boot clock
+	lockWait time.Duration // see lockDirectory
 
 	shared string // a name that the working directories of all members have; "" for none
 
@@ -215,7 +216,11 @@ func (r *run) execute(x *spool.Exit) error {
 		r.console.say(note)
 	}
 	b.err.attach(stderr, r.console.tap(1))
-	if err = r.console.await(r.halted, r.e.closing); err == nil {
+	unlock, err := r.lockDirectory(&x.Completion, stderr)
+	if err == nil {
+		err = r.console.await(r.halted, r.e.closing)
+	}
+	if err == nil {
 		err = r.setUp(&x.Completion, stderr)
 	}
 	if err == nil {
@@ -236,6 +241,7 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	r.console.settle()
 	r.endBatch(&x.Completion)
+	unlock()
 	lost := r.endLogs(x, b)
 	if err == nil && r.box != nil {
 		r.describeContained(&x.Completion)

@@ -103,7 +103,7 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 	for _, note := range j.ActorNotes() {
 		lines = append(lines, "Warning: "+note)
 	}
-	a := j.LastAttempt()
+	a := j.Summary().LastAttempt()
 	if fields["exit_code"] = j.ExitCode; a == nil || j.StartedAt == nil {
 		return lines
 	}

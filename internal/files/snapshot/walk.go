@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // walker lists a directory. It opens no file except the ignore files.
@@ -103,7 +104,7 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 		}
 		return !r.negated
 	}
-	if path.Base(name) == ".git" {
+	if path.Base(name) == ".git" || strings.HasPrefix(path.Base(name), slurm.LockPrefix) {
 		return true
 	}
 	if dir && (exists(filepath.Join(local, "pyvenv.cfg")) || exists(filepath.Join(local, "conda-meta"))) {

@@ -335,9 +335,9 @@ func gpuLike(s *entropy.JobSpec) string {
 	return strings.TrimSpace(s.GPU + " with " + human.Size(int64(s.GPUMemory/entropy.Unit)))
 }
 
-// gpuShares names the GPUs that the newest attempt of a job has or had.
+// gpuShares names the GPUs that a job has or had.
 func gpuShares(j *entropy.Job) string {
-	t := j.LastAttempt()
+	t := j.Summary().LastAttempt()
 	if t == nil {
 		return ""
 	}

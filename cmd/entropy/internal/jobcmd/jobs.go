@@ -248,7 +248,7 @@ func WorkerOf(j *entropy.Job) string {
 	if j.Lease != nil {
 		return string(j.Lease.WorkerID)
 	}
-	if a := j.LastAttempt(); a != nil {
+	if a := j.Summary().LastAttempt(); a != nil { // not a worker that refused it
 		return string(a.WorkerID)
 	}
 	return ""

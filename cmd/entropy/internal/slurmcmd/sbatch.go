@@ -119,6 +119,7 @@ func isMerged(a *cli.App) bool {
 
 // deliver submits the job. A mail address that the lab cannot deliver to does not keep it from running.
 func (b *batchJob) deliver(ctx context.Context) error {
+	began := b.a.Now()
 	service, result, err := b.send(ctx)
 	if code := entropy.ErrorCode(err); b.mails && (code == entropy.CodeInvalid || code == entropy.CodeNotFound || code == entropy.CodeForbidden) {
 		refusal := entropy.AsError(err).Message
@@ -142,6 +143,9 @@ func (b *batchJob) deliver(ctx context.Context) error {
 	}
 	if err := b.noteRepeat(ctx, result.Created); err != nil {
 		b.a.Notef("warning: cannot compare the job with earlier submissions: %v", err)
+	}
+	if result.Created {
+		b.warnOfOldOutput(began)
 	}
 	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
 		policy, err := service.Policy(ctx)

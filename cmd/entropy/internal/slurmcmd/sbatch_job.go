@@ -331,7 +331,8 @@ func (b *batchJob) setMail() error {
 	return nil
 }
 
-// setSingleton makes the job wait for the user's unfinished jobs of the same name.
+// setSingleton makes the job wait for the user's unfinished jobs of the same name. The control plane
+// adds those that this misses, unless it is of release fcf6d0ad.
 func (b *batchJob) setSingleton(ctx context.Context) error {
 	if !b.script.Translation.IsSingleton() {
 		return nil

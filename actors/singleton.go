@@ -1,0 +1,135 @@
+package actors
+
+import (
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// A job with Slurm's --dependency=singleton depends on the end of its user's unfinished jobs of the same
+// name. Unlike a concurrency key, that keeps their order, and holds while one of them is requeued or lost.
+
+func isSingleton(s *entropy.JobSpec) bool {
+	return s.Batch != nil && slurm.IsSingleton(s.Batch.Variables)
+}
+
+func hasSingleton(g *entropy.Group) bool {
+	return slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return isSingleton(&j.Spec) }) ||
+		slices.ContainsFunc(g.Arrays, func(a *entropy.Array) bool { return isSingleton(&a.Spec) })
+}
+
+// submitted is a job or a whole array.
+type submitted struct {
+	id    entropy.JobID
+	spec  *entropy.JobSpec
+	array bool
+}
+
+func submittedOf(id entropy.JobID, spec *entropy.JobSpec) submitted {
+	if spec.Array != nil {
+		return submitted{spec.Array.Of, spec, true}
+	}
+	return submitted{id, spec, false}
+}
+
+// chainSingletons adds the dependencies of a group's singletons. The hashes stay those of the submitted
+// specs, so that a repeat is recognized. The caller holds s.singletons until the group is committed.
+func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner string) error {
+	order, after := inDependencyOrder(g), make(map[entropy.JobID][]entropy.Dependency)
+	for i, x := range order {
+		if !isSingleton(x.spec) {
+			continue
+		}
+		earlier, err := s.unfinishedNamesakes(ctx, g, x.spec, owner)
+		if err != nil {
+			return err
+		}
+		if after[x.id] = waitForNamesakes(x.spec, append(earlier, order[:i]...)); len(after[x.id]) > entropy.MaxAfter {
+			return entropy.Errorf(entropy.CodeTooLarge, "a singleton can wait for at most %d jobs, and more are named %q", entropy.MaxAfter, x.spec.Name).
+				WithHint("submit them as an array")
+		}
+	}
+	for i := range g.Jobs {
+		if j := &g.Jobs[i]; isSingleton(&j.Spec) {
+			j.Spec.After = after[submittedOf(j.ID, &j.Spec).id]
+			if j.Spec.Array != nil { // its members share their name too
+				j.Spec.Array.MaxRunning = 1
+			}
+		}
+	}
+	for _, a := range g.Arrays {
+		if isSingleton(&a.Spec) {
+			a.Spec.After, a.MaxRunning = after[a.ID], 1
+		}
+	}
+	return nil
+}
+
+// unfinishedNamesakes returns the jobs outside the group that have a spec's name, and its tenant or owner, oldest first.
+func (s *System) unfinishedNamesakes(ctx context.Context, g *entropy.Group, spec *entropy.JobSpec, owner string) (list []submitted, _ error) {
+	filter := entropy.JobFilter{OmitEnv: true, Fold: true, Name: spec.Name, Limit: entropy.MaxBatch,
+		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}
+	confined := entropy.PrincipalFrom(ctx).Within() != ""
+	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, filter) {
+		if err != nil {
+			return nil, err
+		}
+		if x := submittedOf(j.ID, &j.Spec); !g.Has(x.id) && (j.TenantName() == rights.Tenant(spec) || !confined && j.Principal == owner) {
+			list = append(list, x)
+		}
+	}
+	slices.Reverse(list)
+	return list, nil
+}
+
+// waitForNamesakes returns a spec's dependencies, and one on each earlier job of its name and Slurm user.
+func waitForNamesakes(spec *entropy.JobSpec, earlier []submitted) []entropy.Dependency {
+	after, awaited := slices.Clone(spec.After), make(map[entropy.JobID]bool)
+	for _, d := range after {
+		awaited[d.Job] = awaited[d.Job] || d.On != entropy.OnFailure
+	}
+	for _, x := range earlier {
+		if awaited[x.id] || x.spec.Name != spec.Name || x.spec.Batch == nil || x.spec.Batch.User != spec.Batch.User {
+			continue
+		}
+		d := entropy.Dependency{Job: x.id, On: entropy.OnEnd}
+		if spec.Project != nil && x.spec.Project != nil && x.spec.Batch.Dir.Path == spec.Batch.Dir.Path && rights.Tenant(x.spec) == rights.Tenant(spec) {
+			d.Into = slurm.ResultDir(len(after), x.array)
+		}
+		after, awaited[x.id] = append(after, d), true
+	}
+	return after
+}
+
+// inDependencyOrder returns a group's jobs and arrays, each after those that it waits for.
+// A dependency on an earlier one then makes no cycle.
+func inDependencyOrder(g *entropy.Group) (order []submitted) {
+	all, seen := make(map[entropy.JobID]submitted), make(map[entropy.JobID]bool)
+	for i := range g.Jobs {
+		all[g.Jobs[i].ID] = submittedOf(g.Jobs[i].ID, &g.Jobs[i].Spec)
+	}
+	for _, a := range g.Arrays {
+		all[a.ID] = submitted{a.ID, &a.Spec, true}
+	}
+	var visit func(entropy.JobID)
+	visit = func(id entropy.JobID) {
+		if x, ok := all[id]; ok && !seen[x.id] {
+			seen[x.id] = true
+			for _, d := range x.spec.After {
+				visit(d.Job)
+			}
+			order = append(order, x)
+		}
+	}
+	for i := range g.Jobs {
+		visit(g.Jobs[i].ID)
+	}
+	for _, a := range g.Arrays {
+		visit(a.ID)
+	}
+	return order
+}

@@ -1,0 +1,29 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
+)
+
+// checkUnlocked returns an error if another copy of a batch job still runs in its directory. An ACK would
+// supersede that copy; without one, its worker can still bring it back. The check shortens a.AckTimeout.
+func (n *Node) checkUnlocked(ctx context.Context, a *entropy.Assignment) error {
+	if a.Spec.Batch == nil {
+		return nil
+	}
+	lock := dirlock.For(a, n.conf.Name, n.accounts.like(a))
+	if lock == nil {
+		return nil
+	}
+	began, budget := time.Now(), min(acceptBudget(a), a.TTL.D()/2) // no heartbeat renews the lease yet
+	ctx, cancel := context.WithTimeout(ctx, budget)
+	defer cancel()
+	if holder := lock.Holder(ctx); holder != "" {
+		return entropy.Errorf(entropy.CodeUnavailable, "%s still runs in the job's directory; wait for it to end, or reconnect that worker", holder)
+	}
+	a.AckTimeout -= entropy.Duration(min(time.Since(began), budget))
+	return nil
+}

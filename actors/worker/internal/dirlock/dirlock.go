@@ -1,0 +1,216 @@
+// Package dirlock keeps two copies of a batch job from running in one shared directory.
+//
+// The lock is a file whose holder touches it every second. A lock of the kernel would not do: NFSv3 keeps that
+// of a dead host until the host returns, NFSv4 for 90 s or more, and with the mount option nolock other hosts do
+// not see it; see fcntl(2) and nfs(5). This one needs only exclusive creation, and that opening a file fetches
+// its attributes (close-to-open consistency). It compares no clocks of two hosts.
+package dirlock
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+const (
+	touchInterval = time.Second
+	pollInterval  = 200 * time.Millisecond
+	// probeTime is long enough to see a touch, also where file times have whole seconds.
+	probeTime = 3 * time.Second
+	// staleAfter is how long Acquire watches an untouched lock before it breaks it.
+	staleAfter = 7 * time.Second
+	maxContent = 512
+)
+
+// Lock is one attempt's view of its job's lock.
+type Lock struct {
+	path    string
+	content string // a line for people, then the assignment
+	as      runas.Account
+
+	// Tests replace these.
+	now   func() time.Duration
+	touch func() error
+}
+
+// For returns the lock of an assignment, or nil if it needs none. A job shares its lock with its retry,
+// and a singleton with the singletons of its name.
+func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock {
+	s := &a.Spec
+	if s.Batch == nil || s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
+		return nil
+	}
+	key := string(cmp.Or(s.RetryOf, a.JobID))
+	if slurm.IsSingleton(s.Batch.Variables) {
+		key = fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
+	} else if s.Disconnect.Worker == entropy.DisconnectStop { // it ends with its lease
+		return nil
+	}
+	path := filepath.Join(s.Cwd, fmt.Sprintf("%s%.8x", slurm.LockPrefix, sha256.Sum256([]byte(key))))
+	return &Lock{path: path, as: as, now: boottime.Now,
+		content: fmt.Sprintf("attempt %d of job %d on worker %s\n%s\n", a.Attempt, a.Number, worker, a.AssignmentID),
+		touch:   func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, path, nil, unix.AT_SYMLINK_NOFOLLOW) }}
+}
+
+// state is what a look at the file shows.
+type state struct {
+	content string
+	touched int64
+}
+
+// holder returns the line for people. Anyone who can write to the directory may have written it.
+func (s state) holder() string {
+	line, _, _ := strings.Cut(s.content, "\n")
+	if line == "" || strings.ContainsFunc(line, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return "another attempt"
+	}
+	return line
+}
+
+func (l *Lock) read() (s state, err error) {
+	err = l.as.Do(func() error {
+		f, err := os.OpenFile(l.path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		info, err := f.Stat()
+		if err != nil || !info.Mode().IsRegular() {
+			return cmp.Or(err, fmt.Errorf("%s is not a regular file", l.path))
+		}
+		content, err := io.ReadAll(io.LimitReader(f, maxContent))
+		s = state{string(content), info.ModTime().UnixNano()}
+		return err
+	})
+	return s, err
+}
+
+// gone reports whether an error means that the file was removed, here or by another NFS client.
+func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESTALE) }
+
+// refresh makes an NFS client forget that the file did not exist.
+func (l *Lock) refresh() {
+	_ = l.as.Do(func() error { // the next read reports a problem
+		dir, err := os.OpenFile(filepath.Dir(l.path), os.O_RDONLY|unix.O_DIRECTORY, 0)
+		if err != nil {
+			return err
+		}
+		return dir.Close()
+	})
+}
+
+func (l *Lock) create() error {
+	return l.as.Do(func() error {
+		f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+		if err != nil {
+			return err
+		}
+		_ = f.Chmod(0o644) // the next attempt may have another account; some file systems have no modes
+		_, err = f.WriteString(l.content)
+		if err = errors.Join(err, f.Close()); err != nil {
+			_ = os.Remove(l.path) // otherwise it goes stale
+		}
+		return err
+	})
+}
+
+func (l *Lock) remove() error { return l.as.Do(func() error { return os.Remove(l.path) }) }
+
+// watch returns the holder as soon as the file changes, or "" if it does not within d.
+// It counts looks, so the time in which the file server does not answer is left out.
+func (l *Lock) watch(ctx context.Context, d time.Duration) (holder string, err error) {
+	l.refresh()
+	first, err := l.read()
+	for ; err == nil && d > 0; d -= pollInterval {
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return "", err
+		}
+		var next state
+		if next, err = l.read(); err == nil && next != first {
+			return next.holder(), nil
+		}
+	}
+	return "", err
+}
+
+// Holder describes the attempt that holds the lock and is alive, or returns "" if none shows within
+// probeTime. It returns when ctx ends, even if the file system hangs.
+func (l *Lock) Holder(ctx context.Context) string {
+	found := make(chan string, 1)
+	go func() {
+		holder, _ := l.watch(ctx, probeTime) // Acquire reports a problem
+		found <- holder
+	}()
+	select {
+	case holder := <-found:
+		return holder
+	case <-ctx.Done():
+		return ""
+	}
+}
+
+// Acquire takes the lock when it is free or stale. It calls waiting whenever it sees that the holder is alive.
+func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
+	for {
+		if err := l.create(); !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		holder, err := l.watch(ctx, staleAfter)
+		if holder != "" {
+			waiting(holder)
+		} else if err == nil {
+			err = l.remove()
+		}
+		if gone(err) {
+			err = retry.Sleep(ctx, pollInterval)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// Hold keeps an acquired lock until ctx ends, and then releases it. It returns false as soon as
+// another attempt has broken the lock. An outage of the file system alone does not end it.
+func (l *Lock) Hold(ctx context.Context) bool {
+	for checked := l.now(); ; {
+		ended := retry.Sleep(ctx, touchInterval) != nil
+		if !ended {
+			_ = l.as.Do(l.touch) // the read tells what an error means
+		}
+		s, err := l.read()
+		switch {
+		case err == nil && s.content != l.content:
+			return false
+		case ended:
+			if err == nil {
+				_ = l.remove() // otherwise it goes stale
+			}
+			return true
+		case gone(err) && l.now()-checked > staleAfter: // its successor has come and gone
+			return false
+		case gone(err): // the job has cleaned its directory
+			_ = l.create() // the next turn tries again
+		case err != nil:
+			continue
+		}
+		checked = l.now()
+	}
+}

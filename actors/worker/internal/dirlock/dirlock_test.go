@@ -1,0 +1,95 @@
+package dirlock
+
+import (
+	"context"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
+)
+
+// inAttempts runs f in virtual time, with the locks of two attempts. The first has acquired its own.
+func inAttempts(t *testing.T, f func(t *testing.T, first, second *Lock)) {
+	synctest.Test(t, func(t *testing.T) {
+		a := entropy.Assignment{JobID: "j", Number: 7, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
+		next := func() *Lock {
+			a.Attempt++
+			l := For(&a, "w", runas.Account{})
+			l.now = func() time.Duration { return time.Duration(time.Now().UnixNano()) }
+			l.touch = func() error { return os.Chtimes(l.path, time.Time{}, time.Now()) }
+			return l
+		}
+		first := next()
+		acquire(t, first)
+		f(t, first, next())
+	})
+}
+
+func acquire(t *testing.T, l *Lock) time.Duration {
+	t.Helper()
+	began := time.Now()
+	if err := l.Acquire(t.Context(), func(string) {}); err != nil {
+		t.Fatal(err)
+	}
+	return time.Since(began)
+}
+
+func holdFor(l *Lock, d time.Duration) <-chan bool {
+	kept := make(chan bool, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), d)
+		defer cancel()
+		kept <- l.Hold(ctx)
+	}()
+	return kept
+}
+
+func TestLiveHolderKeepsItsLock(t *testing.T) {
+	inAttempts(t, func(t *testing.T, first, second *Lock) {
+		kept := holdFor(first, time.Minute)
+		if err := first.remove(); err != nil { // as git clean does
+			t.Fatal(err)
+		}
+		<-time.After(2 * touchInterval)
+		if got := second.Holder(t.Context()); got != "attempt 1 of job 7 on worker w" {
+			t.Errorf("the holder is %q", got)
+		}
+		if took := acquire(t, second); took < 55*time.Second || took > time.Minute || !<-kept {
+			t.Errorf("the lock was taken after %s", took)
+		}
+	})
+}
+
+func TestDeadHolderLosesItsLock(t *testing.T) {
+	inAttempts(t, func(t *testing.T, first, second *Lock) {
+		if got := second.Holder(t.Context()); got != "" {
+			t.Errorf("the holder is %q", got)
+		}
+		if took := acquire(t, second); took != staleAfter {
+			t.Errorf("the lock was taken after %s", took)
+		}
+		if <-holdFor(first, time.Minute) || !<-holdFor(second, time.Minute) {
+			t.Error("the lock is not the second attempt's")
+		}
+	})
+}
+
+// A holder that was cut off from the file server continues, unless a successor ran meanwhile.
+func TestHolderReturnsFromAnOutage(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		inAttempts(t, func(t *testing.T, first, second *Lock) {
+			first.touch = func() error { <-time.After(time.Minute); return nil }
+			kept := holdFor(first, 2*time.Minute)
+			if replaced {
+				acquire(t, second)
+				<-holdFor(second, time.Second)
+			}
+			if <-kept == replaced {
+				t.Errorf("kept and replaced are both %t", replaced)
+			}
+		})
+	}
+}
