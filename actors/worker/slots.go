@@ -264,7 +264,8 @@ func (s *slots) settle(ids []entropy.AssignmentID, ex executor) {
 }
 
 // byTTL groups assignments by the length of their leases, with any extension. Usual stands for an unknown TTL.
-func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map[entropy.AssignmentID]entropy.Duration) map[time.Duration][]entropy.AssignmentID {
+func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map[entropy.AssignmentID]entropy.Duration,
+) map[time.Duration][]entropy.AssignmentID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	groups := make(map[time.Duration][]entropy.AssignmentID)
