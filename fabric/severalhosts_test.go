@@ -55,6 +55,15 @@ func threeHosts(t *testing.T) *hosts {
 	h.await(20*time.Second, "not all workers are there", func() bool {
 		return h.state("w1") == entropy.WorkerAlive && h.state("w2") == entropy.WorkerAlive && h.state("w3") == entropy.WorkerAlive
 	})
+	c := h.client()
+	policy, err := c.Policy(t.Context())
+	if err == nil {
+		policy.MultiNodeLease = entropy.Duration(h.ttl) // on a slow machine it would be a minute
+		_, err = c.SetPolicy(t.Context(), policy, entropy.Operation{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	return h
 }
 
