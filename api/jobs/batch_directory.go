@@ -27,8 +27,11 @@ func (j *Job) assignedDependencies() []Dependency {
 }
 
 // hasDirectory reports whether an attempt, by its index, is the last that saved a shipped directory.
+// Earlier releases saved no state, so replaying their events gives the records that they stored.
 func (j *Job) hasDirectory(i int) bool {
-	saved := func(t Attempt) bool { return len(t.Artifacts) > 0 }
+	saved := func(t Attempt) bool {
+		return slices.ContainsFunc(t.Artifacts, func(a Artifact) bool { return a.Name == ".slurm-state/"+string(t.AssignmentID) })
+	}
 	return j.Spec.shipped() && saved(j.Attempts[i]) && !slices.ContainsFunc(j.Attempts[i+1:], saved)
 }
 

@@ -4,6 +4,8 @@
 // of a dead host until the host returns, NFSv4 for 90 s or more, and with the mount option nolock other hosts do
 // not see it; see fcntl(2) and nfs(5). This one needs only exclusive creation, and that opening a file fetches
 // its attributes (close-to-open consistency). It compares no clocks of two hosts.
+//
+// The file is the .gitignore of a directory of its own, so that Git neither shows, commits nor stashes it.
 package dirlock
 
 import (
@@ -42,7 +44,8 @@ const (
 // Lock is one attempt's view of its job's lock.
 type Lock struct {
 	path    string
-	content string // a line for people, then the assignment
+	content string   // a line for people, the assignment, and a pattern for Git
+	awaited []string // the locks of dependencies, which may have ended on a worker that was lost
 	as      runas.Account
 
 	// Tests replace these.
@@ -51,7 +54,7 @@ type Lock struct {
 }
 
 // For returns the lock of an assignment, or nil if it needs none. A job shares its lock with its retry,
-// and a singleton with the singletons of its name.
+// a singleton with the singletons of its name, and a member of an array with the others if they take turns.
 func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock {
 	s := &a.Spec
 	if s.Batch == nil || s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
@@ -60,13 +63,24 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 	key := string(cmp.Or(s.RetryOf, a.JobID))
 	if slurm.IsSingleton(s.Batch.Variables) {
 		key = fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
+	} else if s.Array != nil && s.Array.MaxRunning == 1 {
+		key = string(s.Array.Of)
 	} else if s.Disconnect.Worker == entropy.DisconnectStop { // it ends with its lease
 		return nil
 	}
-	path := filepath.Join(s.Cwd, fmt.Sprintf("%s%.8x", slurm.LockPrefix, sha256.Sum256([]byte(key))))
-	return &Lock{path: path, as: as, now: boottime.Now,
-		content: fmt.Sprintf("attempt %d of job %d on worker %s\n%s\n", a.Attempt, a.Number, worker, a.AssignmentID),
+	path, awaited := pathOf(s.Cwd, key), []string(nil)
+	for _, d := range s.After {
+		if d.On == entropy.OnEnd || d.On == entropy.OnFailure {
+			awaited = append(awaited, pathOf(s.Cwd, string(d.Job)))
+		}
+	}
+	return &Lock{path: path, awaited: awaited, as: as, now: boottime.Now,
+		content: fmt.Sprintf("attempt %d of job %d on worker %s\n%s\n*\n", a.Attempt, a.Number, worker, a.AssignmentID),
 		touch:   func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, path, nil, unix.AT_SYMLINK_NOFOLLOW) }}
+}
+
+func pathOf(dir, key string) string {
+	return filepath.Join(dir, fmt.Sprintf("%s%.8x", slurm.LockPrefix, sha256.Sum256([]byte(key))), ".gitignore")
 }
 
 // state is what a look at the file shows.
@@ -108,16 +122,22 @@ func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(e
 // refresh makes an NFS client forget that the file did not exist.
 func (l *Lock) refresh() {
 	_ = l.as.Do(func() error { // the next read reports a problem
-		dir, err := os.OpenFile(filepath.Dir(l.path), os.O_RDONLY|unix.O_DIRECTORY, 0)
-		if err != nil {
-			return err
+		for _, name := range []string{filepath.Dir(filepath.Dir(l.path)), filepath.Dir(l.path)} {
+			dir, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
+			if err != nil {
+				return err
+			}
+			dir.Close()
 		}
-		return dir.Close()
+		return nil
 	})
 }
 
 func (l *Lock) create() error {
 	return l.as.Do(func() error {
+		if err := l.makeDir(); err != nil {
+			return err
+		}
 		f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 		if err != nil {
 			return err
@@ -131,7 +151,34 @@ func (l *Lock) create() error {
 	})
 }
 
-func (l *Lock) remove() error { return l.as.Do(func() error { return os.Remove(l.path) }) }
+// makeDir creates the lock's directory, which is as writable as the job's.
+func (l *Lock) makeDir() error {
+	dir := filepath.Dir(l.path)
+	outer, err := os.Stat(filepath.Dir(dir))
+	if err == nil {
+		err = os.Mkdir(dir, 0o755)
+	}
+	if err == nil {
+		if f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
+			_ = f.Chmod(outer.Mode().Perm() | 0o755) // some file systems have no modes
+			f.Close()
+		}
+	} else if errors.Is(err, fs.ErrExist) {
+		if info, err := os.Lstat(dir); err == nil && !info.IsDir() { // a link could lead to a .gitignore of the user's
+			return fmt.Errorf("%s is not a directory", dir)
+		}
+		return nil
+	}
+	return err
+}
+
+func (l *Lock) remove() error {
+	return l.as.Do(func() error {
+		err := os.Remove(l.path)
+		_ = unix.Rmdir(filepath.Dir(l.path)) // the next holder may have it already
+		return err
+	})
+}
 
 // watch returns the holder as soon as the file changes, or "" if it does not within d.
 // It counts looks, so the time in which the file server does not answer is left out.
@@ -150,12 +197,15 @@ func (l *Lock) watch(ctx context.Context, d time.Duration) (holder string, err e
 	return "", err
 }
 
-// Holder describes the attempt that holds the lock and is alive, or returns "" if none shows within
+// Holder describes a live attempt that holds the lock or that of a dependency, or returns "" if none shows within
 // probeTime. It returns when ctx ends, even if the file system hangs.
 func (l *Lock) Holder(ctx context.Context) string {
 	found := make(chan string, 1)
 	go func() {
 		holder, _ := l.watch(ctx, probeTime) // Acquire reports a problem
+		for i := 0; i < len(l.awaited) && holder == ""; i++ {
+			holder, _ = (&Lock{path: l.awaited[i], as: l.as}).watch(ctx, probeTime)
+		}
 		found <- holder
 	}()
 	select {
@@ -169,7 +219,11 @@ func (l *Lock) Holder(ctx context.Context) string {
 // Acquire takes the lock when it is free or stale. It calls waiting whenever it sees that the holder is alive.
 func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
 	for {
-		if err := l.create(); !errors.Is(err, fs.ErrExist) {
+		err := l.create()
+		if gone(err) { // the last holder has just removed the directory
+			err = l.create()
+		}
+		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		holder, err := l.watch(ctx, staleAfter)
@@ -198,7 +252,9 @@ func (l *Lock) Hold(ctx context.Context) bool {
 		s, err := l.read()
 		switch {
 		case err == nil && s.content != l.content:
-			return false
+			if ended || l.now()-checked > staleAfter || !l.replaceCopy(ctx) {
+				return false
+			}
 		case ended:
 			if err == nil {
 				_ = l.remove() // otherwise it goes stale
@@ -213,4 +269,16 @@ func (l *Lock) Hold(ctx context.Context) bool {
 		}
 		checked = l.now()
 	}
+}
+
+// replaceCopy takes the lock back from a file that nobody touches. Such a file is an older lock
+// that was restored with the directory, as by cp or tar.
+func (l *Lock) replaceCopy(ctx context.Context) bool {
+	for range 2 { // the copy may still be arriving during the first look
+		if holder, _ := l.watch(ctx, probeTime); holder == "" {
+			_, _ = l.remove(), l.create() // the next turn tries again
+			return true
+		}
+	}
+	return false
 }

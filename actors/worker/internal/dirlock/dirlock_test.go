@@ -3,6 +3,7 @@ package dirlock
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,7 +72,7 @@ func TestDeadHolderLosesItsLock(t *testing.T) {
 		if took := acquire(t, second); took != staleAfter {
 			t.Errorf("the lock was taken after %s", took)
 		}
-		if <-holdFor(first, time.Minute) || !<-holdFor(second, time.Minute) {
+		if kept := holdFor(second, time.Minute); <-holdFor(first, time.Minute) || !<-kept {
 			t.Error("the lock is not the second attempt's")
 		}
 	})
@@ -89,6 +90,36 @@ func TestHolderReturnsFromAnOutage(t *testing.T) {
 			}
 			if <-kept == replaced {
 				t.Errorf("kept and replaced are both %t", replaced)
+			}
+		})
+	}
+}
+
+func TestRestoredCopyOfALockIsReplaced(t *testing.T) {
+	inAttempts(t, func(t *testing.T, first, second *Lock) {
+		kept := holdFor(first, time.Minute)
+		if err := os.WriteFile(first.path, []byte("attempt 0\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(staleAfter)
+		if got := second.Holder(t.Context()); !<-kept || got != "attempt 1 of job 7 on worker w" {
+			t.Errorf("the lock was lost to %q", got)
+		}
+	})
+}
+
+// The control plane may have given up a job that still runs.
+func TestSuccessorsSeeTheLock(t *testing.T) {
+	for name, spec := range map[string]entropy.JobSpec{
+		"afterany": {After: []entropy.Dependency{{Job: "other", On: entropy.OnEnd}, {Job: "j", On: entropy.OnEnd}}},
+		"%1":       {Array: &entropy.ArrayMember{Of: "j", MaxRunning: 1}},
+	} {
+		inAttempts(t, func(t *testing.T, first, _ *Lock) {
+			kept := holdFor(first, time.Minute)
+			spec.Cwd, spec.Batch = filepath.Join(first.path, "../.."), new(entropy.Batch)
+			next := For(&entropy.Assignment{JobID: "next", Spec: spec}, "w", runas.Account{})
+			if before, _, after := next.Holder(t.Context()), <-kept, next.Holder(t.Context()); before == "" || after != "" {
+				t.Errorf("%s: the holder is %q, and then %q", name, before, after)
 			}
 		})
 	}

@@ -135,6 +135,9 @@ func (j *Job) becomeTask() error {
 func (j *Job) RemoteShell() []string { return []string{j.Bin() + "/srun", shellArgument} }
 
 func (j *Job) remoteShell(args []string) (int, error) {
+	if len(args) > 0 && (args[0] == "--nodelist" || args[0] == "-N") { // from mpiexec -launcher slurm
+		return j.srun(append([]string{"--mpi=none", "--overlap"}, args...))
+	}
 	addresses := make([]string, len(j.Nodes))
 	for i, n := range j.Nodes {
 		addresses[i] = n.Address
