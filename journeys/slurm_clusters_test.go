@@ -123,11 +123,12 @@ func freePorts(t *testing.T) (pairs []string) {
 	return pairs
 }
 
-// slurmConf has Slurm's defaults, except that it schedules at once and believes the sizes of the nodes.
+// slurmConf has Slurm's defaults, except that it schedules at once, believes the sizes of the nodes,
+// and delays a requeued job by only 30 seconds.
 const slurmConf = `ClusterName=entropy
 SlurmctldHost=localhost(127.0.0.1)
 SlurmctldPort=$PORT1
-AuthInfo=socket=$DIR/munge.sock
+AuthInfo=socket=$DIR/munge.sock,cred_expire=30
 SlurmUser=$USER
 SlurmdUser=$USER
 StateSaveLocation=$DIR
@@ -182,20 +183,43 @@ func startSlurm(t *testing.T) *cluster {
 	return c
 }
 
+// apart runs a command as on a host of its own: apart NAME PATHS COMMAND... It has that host name, and
+// sees only PATHS of the cluster's directory and of /tmp.
+const apart = `#!/bin/bash -e
+[ "$APART" ] || APART="--map-user=$(id -u) --map-group=$(id -g)" exec unshare --map-root-user --mount --uts "$0" "$@"
+hostname "$1"
+mount -t tmpfs tmpfs /tmp
+mkdir -p "$PWD"
+mount -t tmpfs tmpfs "$PWD"
+for dir in $2; do mkdir "$PWD/$dir"; mount --no-canonicalize --bind "$dir" "$PWD/$dir"; done
+cd "$PWD"
+exec unshare $APART "${@:3}"
+`
+
 // startEntropy starts a control plane and two workers that are like the nodes of [startSlurm].
-func startEntropy(t *testing.T) *cluster {
+// They share the commands and the credentials with the user and, unless jobs are to be shipped, work/.
+func startEntropy(t *testing.T, shipped bool) *cluster {
 	t.Helper()
 	c := newCluster(t)
-	c.must("mkdir bin; ln -s '" + stage + "/bin/entropy' bin/; entropy slurm install --force bin")
+	if out, err := c.shell("unshare --map-root-user --mount true").CombinedOutput(); err != nil {
+		testenv.Missing(t, "user namespaces cannot be created here: %s", out)
+	}
+	shared := "bin .local work"
+	if shipped {
+		shared, c.env = "bin .local", append(c.env, "SHIPPED=yes")
+	}
+	c.install("bin/apart", []byte(apart))
+	c.must("mkdir work n1 n2; cp '" + stage + "/bin/entropy' bin/; entropy slurm install --force bin")
 	c.serve("entropy control --listen 127.0.0.1:0 --no-discovery --no-gossip --no-bus --no-analyzer --lease-ttl 10m", "entropy workers")
 	c.install("n1-bin/nvidia-smi", []byte("#!/bin/sh\n"))
 	c.install("n2-bin/nvidia-smi", []byte("#!/bin/sh\nfor i in 0 1; do echo $i, GPU-$i, 00000000:0$i:00.0, 40960, Disabled, 0, None, A100; done\n"))
 	for node, flags := range map[string]string{"n1": "--label fast=yes", "n2": ""} {
-		c.serve("env PATH=$PWD/"+node+"-bin:$PATH entropy worker --name "+node+" --data "+node+" --slots 32 --resource cpu=32 --resource mem=64Gi --limits off --advertise 127.0.0.1 "+
+		c.serve(fmt.Sprintf("apart %s '%[1]s %[1]s-bin %s' ", node, shared)+
+			"env PATH=$PWD/"+node+"-bin:$PATH entropy worker --name "+node+" --data "+node+" --slots 32 --resource cpu=32 --resource mem=64Gi --limits off --advertise 127.0.0.1 "+
 			"--token-file .local/state/entropy/worker.token --no-discovery --no-gossip --container-runtime none "+flags, "sinfo -h -n "+node+" -o %t | grep -x idle")
 	}
 	for range firstJob / 1000 { // to use up the lower numbers
-		c.must("scancel $(sbatch --parsable --hold --array=1-1000 --wrap true)")
+		c.must("scancel $(sbatch --parsable --shared --hold --array=1-1000 --wrap true)")
 	}
 	return c
 }

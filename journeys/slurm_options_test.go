@@ -97,7 +97,7 @@ func proofOf(place, name string, o slurm.Option) optionProof {
 // tryOption runs the script of a place in a new directory, and returns its messages and files.
 func (c *cluster) tryOption(script, option, others string) string {
 	others, job, _ := strings.Cut(others, "in ")
-	out, _ := c.shell(fmt.Sprintf(`cd $(mktemp -d -p .); mkdir sub; echo old >old.txt
+	out, _ := c.shell(fmt.Sprintf(`cd $(mktemp -d -p work); mkdir sub; echo old >old.txt
 		echo n2 >sub/nodes; printf 'FROM=file\0INSIDE=1\0PATH=%%s\0' "$PATH" >sub/env
 		ulimit -Ss 4320
 		export OPTION=%q OTHERS=%q JOB=%q ENTROPY_TOKEN_FILE=$HOME/.local/state/entropy/admin.token

@@ -28,21 +28,22 @@ var slurmCases []byte
 // casesAtOnce is how many cases run side by side. They mostly wait.
 const casesAtOnce = 6
 
-// TestBesideSlurm runs the scripts of testdata/slurm.txtar on a real Slurm and on Entropy, and
-// compares what they print and the files that they leave.
+// TestBesideSlurm runs the scripts of testdata/slurm.txtar on a real Slurm and on Entropy, in a shared
+// and in a shipped directory. It compares what they print and the files that they leave.
 func TestBesideSlurm(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	soak := os.Getenv("ENTROPY_TEST_SOAK") != ""
 	slurm := startSlurm(t)
-	entropy := startEntropy(t)
+	shared, shipped := startEntropy(t, false), startEntropy(t, true)
 	archive := txtar.Parse(slurmCases)
 	var cases sync.WaitGroup
 	turns := make(chan struct{}, casesAtOnce)
 	for _, file := range archive.Files {
 		if strings.HasPrefix(file.Name, "bin/") {
-			slurm.install(file.Name, file.Data)
-			entropy.install(file.Name, file.Data)
+			for _, c := range []*cluster{slurm, shared, shipped} {
+				c.install(file.Name, file.Data)
+			}
 			continue
 		} else if strings.HasPrefix(file.Name, "soak-") && !soak {
 			continue
@@ -52,12 +53,17 @@ func TestBesideSlurm(t *testing.T) {
 			defer func() { <-turns }()
 			t.Run(file.Name, func(t *testing.T) {
 				script := string(archive.Comment) + string(file.Data)
-				var want string
+				var want, inCopy string
 				var other sync.WaitGroup
 				other.Go(func() { want = slurm.transcript(t, file.Name, script) })
-				got := entropy.transcript(t, file.Name, script)
+				other.Go(func() { inCopy = shipped.transcript(t, file.Name, script) })
+				got := shared.transcript(t, file.Name, script)
 				if other.Wait(); got != want || want == "" {
 					t.Errorf("the results differ or are empty:\n%s", diff.Diff("Slurm", []byte(want), "Entropy", []byte(got)))
+				} else if inCopy != want && !strings.HasPrefix(file.Name, "shared-") {
+					t.Errorf("the results differ:\n%s", diff.Diff("Slurm", []byte(want), "Entropy, shipped", []byte(inCopy)))
+				} else if !strings.Contains(inCopy, "entropy: warning: conflict") && strings.HasPrefix(file.Name, "shared-") {
+					t.Errorf("the shipped jobs report no conflict:\n%s", inCopy)
 				} else if testing.Verbose() {
 					t.Log("\n" + want)
 				}
@@ -77,7 +83,7 @@ func (c *cluster) transcript(t *testing.T, name, script string) string {
 		t.Error(err)
 	}
 	limit := await.Limit
-	if strings.HasPrefix(name, "soak-") {
+	if strings.HasPrefix(name, "soak-") || strings.HasPrefix(name, "requeue") {
 		limit = 5 * time.Minute
 	}
 	var out, messages strings.Builder
@@ -92,8 +98,15 @@ func (c *cluster) transcript(t *testing.T, name, script string) string {
 	n := normalizer{dir: dir}
 	text, files := n.replace(out.String()), []string(nil)
 	if err := fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
+		switch {
+		case err != nil || path == ".":
 			return err
+		case path == "member-1": // a second copy of that node's files
+			return fs.SkipDir
+		case !d.Type().IsRegular():
+			target, _ := os.Readlink(filepath.Join(dir, path)) // a directory has none
+			files = append(files, n.replace(fmt.Sprintf("-- %s -> %s --\n", path, target)))
+			return nil
 		}
 		data, err := os.ReadFile(filepath.Join(dir, path))
 		files = append(files, n.replace(fmt.Sprintf("-- %s --\n%s", path, data)))
@@ -114,11 +127,13 @@ type normalizer struct {
 var (
 	timeText   = regexp.MustCompile(`20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d|\w{3} \w{3} \d\d \d\d:\d\d:\d\d 20\d\d`)
 	retryText  = regexp.MustCompile(`srun: (Job \d+ step creation|Step created).*\n`) // Slurm frees a step's CPUs a moment after its end
+	copyText   = regexp.MustCompile(`/[^\s=]*/scratch|/tmp/entropy-[\w-]{36,}`)
 	numberText = regexp.MustCompile(`[1-9]\d*`)
 )
 
 func (n *normalizer) replace(text string) string {
 	text = strings.NewReplacer(n.dir, "DIR", "slurmstepd-n1:", "slurmstepd:").Replace(text) // it is named so if a host has several nodes
+	text = copyText.ReplaceAllString(text, "DIR")
 	text = timeText.ReplaceAllString(retryText.ReplaceAllString(text, ""), "TIME")
 	return numberText.ReplaceAllStringFunc(text, func(digits string) string {
 		number, err := strconv.Atoi(digits)

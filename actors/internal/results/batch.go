@@ -55,16 +55,12 @@ func (s *Service) batchResults(ctx context.Context, j *entropy.Job, id entropy.A
 }
 
 func (d *directory) load(ctx context.Context) (err error) {
-	saved, lost := shipped.LastSaved(d.job)
-	if d.start.InPlace = shipped.RanInPlace(d.job); lost != nil {
-		d.start.Lost = fmt.Sprintf("attempt %d on worker %s ended without saving its files", lost.Number, lost.WorkerID)
-	}
+	saved := d.lastSaved(d.job)
 	if saved != nil {
-		d.start.SavedAt, d.start.InCopy = *saved.EndedAt, true
 		err = d.merge.AddAttempt(ctx, d.job, saved)
 	} else {
 		d.merge.Skip(d.job.Parent()) // its files are in the project, unless it is a dependency
-		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx))
+		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx, d.job))
 	}
 	if err != nil {
 		return err
@@ -106,26 +102,36 @@ func (d *directory) addDependencies(ctx context.Context) error {
 	return nil
 }
 
-// addRetried adds the files of the job that this one runs again, which a shared directory would have too.
-func (d *directory) addRetried(ctx context.Context) error {
-	if d.job.Spec.RetryOf == "" {
+// addRetried adds the files of the job that j runs again, which a shared directory would have too.
+func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
+	if j.Spec.RetryOf == "" {
 		return nil
 	}
-	old, err := d.jobs.Find(ctx, d.job.Spec.RetryOf)
+	old, err := d.jobs.Find(ctx, j.Spec.RetryOf)
 	switch {
 	case err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound:
 		return err
-	case err != nil || old.TenantName() != d.job.TenantName() || old.Number > d.job.Number || old.FilesDeletedAt != nil:
+	case err != nil || old.TenantName() != d.job.TenantName() || old.Number >= j.Number || old.FilesDeletedAt != nil:
 		d.start.Notes = append(d.start.Notes, "the files of the job that this one retries were deleted, so it starts without them")
 		return nil
 	}
-	if saved, _ := shipped.LastSaved(old); saved != nil {
-		d.start.SavedAt, d.start.InCopy = *saved.EndedAt, true
-	} else if len(old.Attempts) == 0 { // its dependencies may have been replaced
-		return nil
+	if saved := d.lastSaved(old); saved == nil {
+		return d.addRetried(ctx, old)
 	}
-	d.start.InPlace = d.start.InPlace || shipped.RanInPlace(old)
 	return d.merge.Add(ctx, old)
+}
+
+// lastSaved returns the attempt whose files a run of the job continues with, or nil, and records how it ran.
+func (d *directory) lastSaved(j *entropy.Job) *entropy.Attempt {
+	saved, lost := shipped.LastSaved(j)
+	if saved != nil {
+		d.start.SavedAt, d.start.InCopy = *saved.EndedAt, true
+	}
+	if lost != nil {
+		d.start.Lost = cmp.Or(d.start.Lost, shipped.Unsaved(j, lost))
+	}
+	d.start.InPlace = d.start.InPlace || shipped.RanInPlace(j)
+	return saved
 }
 
 func (d *directory) keepAside(losers []shipped.Entry) {
@@ -153,7 +159,7 @@ func (d *directory) yieldToProject() error {
 		own := project[e.Path]
 		switch {
 		case own != nil && own.Version() == e.Version():
-			return true
+			return e.Source == nil || e.Source.Replaces != own.SHA256 // otherwise a job has changed its mode or time
 		case own == nil || e.Supersedes(own):
 			return false
 		}

@@ -84,13 +84,19 @@ func (r *run) restoreCopy(c *entropy.Completion) error {
 }
 
 func (r *run) newCopy() (*batchCopy, error) {
-	given := shipped.Index{}
+	given, script, inProject := shipped.Index{}, filepath.Clean(r.item.Assignment.Spec.Command[0]), false
 	for _, layer := range slices.Backward(r.plan.Layers()) {
 		m, err := layer.Manifest()
 		if err != nil {
 			return nil, err
 		}
-		given.AddTree(m)
+		if given.AddTree(m); layer == r.plan.Project {
+			inProject = given[script] != nil
+		}
+	}
+	// The script runs from the input directory, and a shared directory would not have it.
+	if !inProject && filepath.Base(script) == script && os.Remove(filepath.Join(r.workdir(), script)) == nil {
+		delete(given, script)
 	}
 	maps.DeleteFunc(given, func(name string, _ *shipped.Entry) bool { return slurm.ResultDepth(name) > 0 })
 	real, err := filepath.EvalSymlinks(r.workdir())

@@ -45,11 +45,16 @@ func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 		if files, _ := filesOf(j, t); len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) {
 			return t, lost
 		}
-		if t.StartedAt != nil && t.End != "" {
+		if t.StartedAt != nil && t.End != "" && (t.Reason != entropy.ReasonArtifact || t.Usage != nil) { // otherwise it had no process
 			lost = cmp.Or(lost, t)
 		}
 	}
 	return nil, lost
+}
+
+// Unsaved says that an attempt saved nothing.
+func Unsaved(j *entropy.Job, t *entropy.Attempt) string {
+	return fmt.Sprintf("attempt %d of job %s on worker %s ended without saving its files", t.Number, Name(j), t.WorkerID)
 }
 
 // RanInPlace reports whether a job that had the choice ran in the submitter's directory.
@@ -78,7 +83,7 @@ func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	m.Skip(j.ID)
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
-		m.notef("attempt %d of job %s on worker %s ended without saving its files", lost.Number, Name(j), lost.WorkerID)
+		m.notef("%s", Unsaved(j, lost))
 	}
 	if err := m.AddAttempt(ctx, j, saved); err != nil || j.Parent() == "" || m.added[j.Parent()] {
 		return err

@@ -55,7 +55,8 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 }
 
 // lostDirectory reports whether a batch job failed because its directory ended with another job's
-// attempt. A retry would need the same directory. Only the worker's message tells these failures apart.
+// attempt, or its dependencies' files are gone.
+// A retry would need the same directory. Only the worker's message tells these failures apart.
 func lostDirectory(j *entropy.Job) bool {
 	if shipped.Is(&j.Spec) {
 		return j.Reason == entropy.ReasonArtifact && j.ExitCode == nil && j.Signal == "" // it could not get its dependencies' files

@@ -11,7 +11,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -138,7 +137,7 @@ func copyOf(a *cli.App, outer *entropy.Job) string {
 		return ""
 	}
 	dir := filepath.Join(filepath.Dir(a.Env("ENTROPY_ARTIFACT_DIR")), copyName)
-	if _, err := os.Stat(filepath.Join(dir, submit.ScriptName)); err != nil && !outer.Spec.Batch.Copy {
+	if files, _ := os.ReadDir(dir); len(files) == 0 && !outer.Spec.Batch.Copy { // its worker chose the directory itself
 		return ""
 	}
 	return dir

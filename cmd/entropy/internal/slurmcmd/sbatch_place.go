@@ -219,6 +219,9 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR",
 			cli.Printable(b.dir))
 	}
+	if spec.Nodes != nil {
+		b.a.Notef("each node has its own copy, and does not see what the others write while the job runs")
+	}
 	b.warnOfParentDir()
 	b.relocate(&spec.Batch.Output, "--output")
 	b.relocate(&spec.Batch.Error, "--error")

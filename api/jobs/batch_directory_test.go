@@ -1,0 +1,37 @@
+package jobs
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+func TestSavedDirectoryOutlastsManyAttempts(t *testing.T) {
+	j := &Job{Spec: JobSpec{Batch: new(Batch), Project: new(Tree)}, LastAcked: "lost",
+		Attempts: []Attempt{{AssignmentID: "saved", Artifacts: make([]Artifact, 1)}, {AssignmentID: "lost"}}}
+	for i := range 2 * MaxAttemptsKept {
+		j.applyAssigned(&JobEvent{Attrs: JobAttrs{AssignmentID: core.AssignmentID(strconv.Itoa(i))}})
+	}
+	if len(j.Attempts) != MaxAttemptsKept || j.Attempts[0].AssignmentID != "saved" || j.Attempts[1].AssignmentID != "lost" {
+		t.Errorf("the attempts are %+v", j.Attempts)
+	}
+}
+
+func TestShippedJobNeedsTheFilesOfAllNodes(t *testing.T) {
+	now, file := time.Now(), []Artifact{{Name: "f"}}
+	for name, second := range map[string]JobMember{
+		"saved":      {End: EndPreempted, Reason: ReasonMember, Artifacts: file},
+		"lost":       {End: EndLost, Reason: ReasonLost},
+		"incomplete": {End: EndFailed, Reason: ReasonArtifact, Artifacts: file},
+		"too many":   {End: EndPreempted, Reason: ReasonMember, Artifacts: make([]Artifact, MaxJobArtifacts)},
+	} {
+		second.EndedAt = &now
+		j := &Job{Spec: JobSpec{Batch: new(Batch), Project: new(Tree), Nodes: &Nodes{Most: 2, Launch: LaunchFirst}}, Lease: &Lease{AssignmentID: "a"},
+			Attempts: []Attempt{{AssignmentID: "a", Members: []JobMember{{End: EndSucceeded, EndedAt: &now, Artifacts: file}, second}}}}
+		if end := j.conclude(fleetView{}, now).Events[0].Type; (end == JobSucceeded) != (name == "saved") {
+			t.Errorf("%s: %s", name, end)
+		}
+	}
+}

@@ -1,0 +1,157 @@
+package hostcheck
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+)
+
+// shippedLab has a user and the workers n1 and n2 on three hosts. The user's directory is in the
+// first host's own /tmp.
+type shippedLab struct {
+	*testbed.Bed
+	head  *testbed.Host
+	hosts map[string]*testbed.Host
+}
+
+// newShippedLab starts the lab. Under root's account, jobs get temporary accounts and overlays.
+func newShippedLab(t *testing.T, account int) *shippedLab {
+	t.Helper()
+	l := &shippedLab{Bed: testbed.New(t), hosts: map[string]*testbed.Host{}}
+	l.Account = account
+	l.head = l.AddHost("head")
+	l.head.Control("")
+	l.head.Sh("mkdir /tmp/lab")
+	for _, name := range []string{"n1", "n2"} {
+		l.hosts[name] = l.AddHost(name)
+		l.hosts[name].Worker(name, "--slots 2 --resource cpu=4 --limits off")
+	}
+	return l
+}
+
+// user runs commands in the user's directory.
+func (l *shippedLab) user(script string) string {
+	l.TB.Helper()
+	return strings.TrimSpace(l.head.Sh("set -e; cd /tmp/lab; %s", script))
+}
+
+// submit submits a Bash script whose output is appended to the file "out", and returns the job's number.
+func (l *shippedLab) submit(options, script string) string {
+	l.TB.Helper()
+	return l.user("entropy sbatch --parsable -o out --open-mode append " + options + " <<'END'\n#!/bin/bash -e\n" + script + "\nEND")
+}
+
+// finish fetches a job that must succeed, and returns the warnings.
+func (l *shippedLab) finish(job string) string {
+	l.TB.Helper()
+	return l.user("j=" + job + "; entropy wait $j >&2 || { entropy job $j; entropy logs $j; exit 1; }; entropy slurm fetch $j 2>&1 >/dev/null")
+}
+
+// awaitLine waits for a line "WORD NODE" in a job's output, and returns the node.
+func (l *shippedLab) awaitLine(job, word string) string {
+	l.TB.Helper()
+	return strings.Fields(l.head.Until("entropy logs %s 2>&1 | grep '^%s '", job, word))[1]
+}
+
+func (l *shippedLab) expect(script, want string) {
+	l.TB.Helper()
+	if got := strings.Join(strings.Fields(l.user(script)), " "); got != want {
+		l.TB.Errorf("%s: got %q, want %q", script, got, want)
+	}
+}
+
+func TestShippedNodesKeepTheirFiles(t *testing.T) {
+	t.Parallel()
+	for name, account := range map[string]int{"root": 0, "user": testbed.Nobody} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := newShippedLab(t, account)
+			job := l.submit("-N 2", `srun sh -c 'mkdir -p shards; echo $SLURM_PROCID >>shards/$SLURM_PROCID'
+				[ "$SLURM_RESTART_COUNT" ] || { touch first; ln -s first link; scontrol requeue $SLURM_JOB_ID; exec sleep 600; }
+				srun cat link`)
+			next := l.submit("-d afterok:"+job, "cat shards/* >all")
+			if said := l.finish(job) + l.finish(next); said != "" {
+				t.Errorf("fetch warned: %s", said)
+			}
+			l.expect("cat all shards/1; find member-1 -type f", "0 0 1 1 1 1 member-1/shards/1")
+
+			if said := l.finish(l.submit("-N 2", `srun sh -c 'echo $SLURM_PROCID >same'`)); !strings.Contains(said, "conflict: same") {
+				t.Errorf("the conflict is not reported: %s", said)
+			}
+			l.expect("sort same $(find slurm-*.files -name same)", "0 1")
+		})
+	}
+}
+
+// One job goes through an orderly stop of its worker, and then loses a host after a checkpoint.
+func TestShippedJobOutlastsItsHosts(t *testing.T) {
+	t.Parallel()
+	l := newShippedLab(t, 0)
+	job := l.submit("", `#ENTROPY --checkpoint
+		c=$ENTROPY_CHECKPOINT_DIR
+		case $SLURM_RESTART_COUNT in
+		"") echo stopped >>work; echo first $SLURMD_NODENAME;;
+		1) echo saved >>work; touch $c/mark; mv $c/mark $c/ready/
+			until grep -qs saved $c/status; do sleep 0.1; done
+			echo lost >>work; echo second $SLURMD_NODENAME;;
+		*) ls -A $c/restored >>work; exit;;
+		esac
+		exec sleep 600`)
+	first := l.awaitLine(job, "first")
+	l.user("entropy worker evacuate " + first)
+	second := l.awaitLine(job, "second")
+	l.hosts[second].Reboot()
+	l.user("entropy worker resume " + first)
+	l.finish(job)
+	l.expect("cat work; grep -c 'without saving its files; the job continues with the files of its checkpoint' out", "stopped saved mark 1")
+}
+
+func TestShippedBesideEarlierReleases(t *testing.T) {
+	t.Parallel()
+	l := newShippedLab(t, testbed.Nobody)
+	l.Install("before-sbatch", program.Previous(t, "38b9197"))
+	l.Install("previous", program.Previous(t, "fcf6d0ad"))
+	l.AddHost("old").Start("old", "previous worker --name old --data old --token-file control/worker.token --limits off "+
+		"--no-gossip --no-discovery --container-runtime none").Await(`"registered"`)
+	job := l.submit("-w n1", "echo 1 >>work")
+	job = l.submit("-w old -d afterok:"+job, `echo 2 >>work; [ "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; exec sleep 600; }`)
+	l.finish(job)
+	job = l.submit("-w n2 -d afterok:"+job, "echo 3 >>work")
+	l.expect("previous wait "+job+" >&2; previous slurm fetch "+job+" >&2; cat work", "1 2 2 3")
+
+	l.expect("before-sbatch clone $(entropy jobs -q | head -n 1) 2>&1 | grep -c 'files would be lost'", "1")
+	l.finish(l.user("previous clone " + job))
+	if said := l.finish(l.submit("-N 2 -w n1,old", "srun true")); !strings.Contains(said, "worker old was lost, or runs an earlier release") {
+		t.Errorf("the missing files are not reported: %s", said)
+	}
+}
+
+// Lightning saves and requeues itself at SIGUSR1. LIGHTNING_PYTHON names an interpreter that has it.
+func TestShippedLightningRequeues(t *testing.T) {
+	python := os.Getenv("LIGHTNING_PYTHON")
+	if python == "" {
+		t.Skip("it runs in make soak, which sets LIGHTNING_PYTHON")
+	}
+	l := newShippedLab(t, testbed.Nobody)
+	l.Copy("testdata/lightning")
+	l.As(0).Sh("mkdir python && mount --bind -o ro '%s' python", filepath.Dir(filepath.Dir(python))) // the hosts may not see it
+	t.Cleanup(func() { l.As(0).Sh("umount -l python") })
+	l.user("cp ~/train.py .")
+	train := "srun " + l.Dir + "/python/bin/" + filepath.Base(python) + " train.py "
+	calm, job := l.submit("-o calm.out", train+"calm"), l.submit("", train+"requeued 2 4")
+	for _, word := range []string{"epoch-2", "epoch-4"} {
+		l.user("entropy worker drain " + l.awaitLine(job, word) + "; entropy scancel --signal USR1 " + job)
+		if word == "epoch-2" {
+			l.awaitLine(job, "epoch-4")
+		}
+		l.user("entropy worker resume n1; entropy worker resume n2")
+	}
+	l.finish(calm)
+	l.finish(job)
+	l.expect("cat calm/starts requeued/starts", "0 0 24 40")
+	l.expect("cat requeued/weights", l.user("cat calm/weights"))
+}
