@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -67,6 +68,9 @@ func (s *session) dependency(ctx context.Context, r *record) string {
 	}
 	var parts []string
 	for _, d := range r.Spec.After {
+		if d.Into != "" && slices.Contains(r.Spec.After, entropy.Dependency{Job: d.Job, On: entropy.OnFailure}) {
+			continue // it only brings the files for afternotok
+		}
 		kind, id := cmp.Or(map[string]string{entropy.OnEnd: "afterany:", entropy.OnFailure: "afternotok:"}[d.On], "afterok:"), string(d.Job)
 		j, err := s.array(ctx, d.Job)
 		if j == nil && err == nil {
