@@ -36,7 +36,7 @@ var optionPlaces = []struct{ name, command, script string }{
 func TestEverySlurmOption(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	reference, c := startSlurm(t), startEntropy(t)
+	reference, c := startSlurm(t), startEntropy(t, false)
 	c.install("bin/probe", []byte(optionProbe))
 	c.install("bin/straggle", []byte("#!/bin/sh\n[ $SLURM_PROCID = 1 ] && exec sleep 600\n"))
 	for _, place := range optionPlaces {

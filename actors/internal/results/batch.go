@@ -138,7 +138,8 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 	var size int64
 	for i, e := range losers {
 		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
-			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf("%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",
+			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
+				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",
 				human.Count(len(losers)-i, "version"), e.Source.Name, e.Source.Job))
 			return
 		}
