@@ -87,8 +87,10 @@ func (j *Job) eligible(o slurm.Options) (ranks []int, err error) {
 	if err := errors.Join(err, xerr, rerr); err != nil {
 		return nil, err
 	}
-	for _, host := range wanted {
-		if j.rankOf(host) < 0 {
+	for i, host := range wanted {
+		if host == "localhost" { // as in the host file of a job on one node
+			wanted[i] = j.Nodes[j.Rank].Name
+		} else if j.rankOf(host) < 0 {
 			return nil, fmt.Errorf("node %s is not part of the job", host)
 		}
 	}
