@@ -128,11 +128,12 @@ type Assignment struct {
 	JobID        core.JobID        `json:"job_id"`
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	Attempt      int               `json:"attempt"`
-	Number       uint64            `json:"number,omitempty"`   // the job's; only of a job with Batch
-	Restarts     int               `json:"restarts,omitempty"` // earlier attempts that started; likewise
-	TTL          core.Duration     `json:"ttl"`                // of the lease
-	AckTimeout   core.Duration     `json:"ack_timeout"`        // ACK within this, or it is released
-	Grant        Grant             `json:"grant,omitzero"`     // zero: it starts after its ACK
+	Number       uint64            `json:"number,omitempty"`     // the job's; only of a job with Batch
+	Restarts     int               `json:"restarts,omitempty"`   // earlier attempts that started; likewise
+	AfterLoss    bool              `json:"after_loss,omitempty"` // the last of those was lost, and may still run
+	TTL          core.Duration     `json:"ttl"`                  // of the lease
+	AckTimeout   core.Duration     `json:"ack_timeout"`          // ACK within this, or it is released
+	Grant        Grant             `json:"grant,omitzero"`       // zero: it starts after its ACK
 	Revoked      bool              `json:"revoked,omitempty"`
 	Resources    Resources         `json:"resources,omitempty"`   // held by the attempt beside one slot
 	GPUs         []GPUShare        `json:"gpus,omitempty"`        // the GPUs it owns: CUDA_VISIBLE_DEVICES

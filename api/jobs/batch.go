@@ -151,3 +151,13 @@ type DirectoryAccess struct {
 	Worker  core.WorkerID `json:"worker"`
 	Problem string        `json:"problem,omitempty"` // why the job cannot run in the directory there; "" if it can
 }
+
+// mayStillRun reports whether the last attempt that may have started has ended without a report from its worker.
+func (j *Job) mayStillRun() bool {
+	for i := len(j.Attempts) - 1; i >= 0; i-- {
+		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" || t.lostGrant() {
+			return t.Usage == nil
+		}
+	}
+	return false
+}

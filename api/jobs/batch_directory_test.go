@@ -10,7 +10,7 @@ import (
 
 func TestSavedDirectoryOutlastsManyAttempts(t *testing.T) {
 	j := &Job{Spec: JobSpec{Batch: new(Batch), Project: new(Tree)}, LastAcked: "lost",
-		Attempts: []Attempt{{AssignmentID: "saved", Artifacts: make([]Artifact, 1)}, {AssignmentID: "lost"}}}
+		Attempts: []Attempt{{AssignmentID: "saved", Artifacts: []Artifact{{Name: ".slurm-state/saved"}}}, {AssignmentID: "lost"}}}
 	for i := range 2 * MaxAttemptsKept {
 		j.applyAssigned(&JobEvent{Attrs: JobAttrs{AssignmentID: core.AssignmentID(strconv.Itoa(i))}})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
@@ -30,12 +31,17 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 	ctx, release := context.WithCancel(context.Background())
 	var holder sync.WaitGroup
 	holder.Go(func() {
-		if !lock.Hold(ctx) && ctx.Err() == nil {
+		if !lock.Hold(ctx, r.leaseInDoubt) && ctx.Err() == nil {
 			r.e.watch.Stop(a.AssignmentID, entropy.ReasonSuperseded)
 			r.Kill() // a handler of SIGTERM would write to the successor's files
 		}
 	})
 	return func() { release(); holder.Wait() }, nil
+}
+
+// leaseInDoubt reports whether a renewal of the run's lease is overdue, so that it may soon be replaced.
+func (r *run) leaseInDoubt() bool {
+	return boottime.Now()-max(r.began, time.Duration(r.renewed.Load())) > min(r.item.Assignment.TTL.D()/2, dirlock.MaxSilence)
 }
 
 func (r *run) acquire(lock *dirlock.Lock, log io.Writer) (interrupted bool, err error) {

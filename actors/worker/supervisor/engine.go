@@ -296,8 +296,13 @@ func (e *Engine) Stop(stops []entropy.StopDirective) {
 
 // Renew moves the end of trust of assignments.
 func (e *Engine) Renew(ids []entropy.AssignmentID, trust time.Duration) {
+	now := int64(boottime.Now())
 	for _, id := range ids {
 		e.watch.Renew(id, trust)
+		v, _ := e.runs.Load(id)
+		if r, ok := v.(*run); ok {
+			r.renewed.Store(now)
+		}
 	}
 }
 

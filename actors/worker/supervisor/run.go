@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,6 +34,7 @@ type run struct {
 	untouched bool   // it has ended and left no trace in its place
 
 	began    time.Duration // on the boot clock
+	renewed  atomic.Int64  // when its lease last was, likewise; 0: not yet
 	lockWait time.Duration // see lockDirectory
 
 	shared string // a name that the working directories of all members have; "" for none

@@ -5,7 +5,8 @@
 // not see it; see fcntl(2) and nfs(5). This one needs only exclusive creation, and that opening a file fetches
 // its attributes (close-to-open consistency). It compares no clocks of two hosts.
 //
-// The file is the .gitignore of a directory of its own, so that Git neither shows, commits nor stashes it.
+// Most jobs have the file only while their lease is in doubt, because tar, git clone and the like notice it.
+// It is the .gitignore of a directory of its own, so that Git neither shows, commits nor stashes it.
 package dirlock
 
 import (
@@ -38,6 +39,9 @@ const (
 	probeTime = 3 * time.Second
 	// staleAfter is how long Acquire watches an untouched lock before it breaks it.
 	staleAfter = 7 * time.Second
+	// MaxSilence is how long a holder may go without a renewal before it shows its lock. It is less than a
+	// replacement looks for that, which is probeTime and then staleAfter.
+	MaxSilence = 7 * time.Second
 	maxContent = 512
 )
 
@@ -47,6 +51,9 @@ type Lock struct {
 	content string   // a line for people, the assignment, and a pattern for Git
 	awaited []string // the locks of dependencies, which may have ended on a worker that was lost
 	as      runas.Account
+
+	afterLoss bool // the attempt before may still run, so a missing file proves nothing yet
+	always    bool // the file is there even while the lease is sure
 
 	// Tests replace these.
 	now   func() time.Duration
@@ -60,7 +67,8 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 	if s.Batch == nil || s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
 		return nil
 	}
-	key := string(cmp.Or(s.RetryOf, a.JobID))
+	own := string(cmp.Or(s.RetryOf, a.JobID))
+	key := own
 	if slurm.IsSingleton(s.Batch.Variables) {
 		key = fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
 	} else if s.Array != nil && s.Array.MaxRunning == 1 {
@@ -74,7 +82,7 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 			awaited = append(awaited, pathOf(s.Cwd, string(d.Job)))
 		}
 	}
-	return &Lock{path: path, awaited: awaited, as: as, now: boottime.Now,
+	return &Lock{path: path, awaited: awaited, as: as, now: boottime.Now, afterLoss: a.AfterLoss, always: a.AfterLoss || key != own,
 		content: fmt.Sprintf("attempt %d of job %d on worker %s\n%s\n*\n", a.Attempt, a.Number, worker, a.AssignmentID),
 		touch:   func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, path, nil, unix.AT_SYMLINK_NOFOLLOW) }}
 }
@@ -174,25 +182,32 @@ func (l *Lock) makeDir() error {
 
 func (l *Lock) remove() error {
 	return l.as.Do(func() error {
+		if info, err := os.Lstat(filepath.Dir(l.path)); err != nil || !info.IsDir() { // a link could lead to a .gitignore of the user's
+			return cmp.Or(err, error(unix.ENOTDIR))
+		}
 		err := os.Remove(l.path)
 		_ = unix.Rmdir(filepath.Dir(l.path)) // the next holder may have it already
 		return err
 	})
 }
 
-// watch returns the holder as soon as the file changes, or "" if it does not within d.
-// It counts looks, so the time in which the file server does not answer is left out.
-func (l *Lock) watch(ctx context.Context, d time.Duration) (holder string, err error) {
+// watch returns the holder as soon as the file changes or appears, or "" if it does not within d. Unless it
+// is patient, a missing file ends it at once. It counts looks, so a file server's outage is left out.
+func (l *Lock) watch(ctx context.Context, d time.Duration, patient bool) (holder string, err error) {
 	l.refresh()
-	first, err := l.read()
-	for ; err == nil && d > 0; d -= pollInterval {
+	last, err := l.read()
+	for patient = patient || err == nil; d > 0 && (err == nil || gone(err) && patient); d -= pollInterval {
 		if err := retry.Sleep(ctx, pollInterval); err != nil {
 			return "", err
 		}
+		if err != nil { // the holder may have cleaned its directory
+			l.refresh()
+		}
 		var next state
-		if next, err = l.read(); err == nil && next != first {
+		if next, err = l.read(); err == nil && next != last {
 			return next.holder(), nil
 		}
+		last = next
 	}
 	return "", err
 }
@@ -202,9 +217,9 @@ func (l *Lock) watch(ctx context.Context, d time.Duration) (holder string, err e
 func (l *Lock) Holder(ctx context.Context) string {
 	found := make(chan string, 1)
 	go func() {
-		holder, _ := l.watch(ctx, probeTime) // Acquire reports a problem
+		holder, _ := l.watch(ctx, probeTime, l.afterLoss) // Acquire reports a problem
 		for i := 0; i < len(l.awaited) && holder == ""; i++ {
-			holder, _ = (&Lock{path: l.awaited[i], as: l.as}).watch(ctx, probeTime)
+			holder, _ = (&Lock{path: l.awaited[i], as: l.as}).watch(ctx, probeTime, false)
 		}
 		found <- holder
 	}()
@@ -218,64 +233,72 @@ func (l *Lock) Holder(ctx context.Context) string {
 
 // Acquire takes the lock when it is free or stale. It calls waiting whenever it sees that the holder is alive.
 func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
-	for {
-		err := l.create()
-		if gone(err) { // the last holder has just removed the directory
-			err = l.create()
-		}
-		if !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-		holder, err := l.watch(ctx, staleAfter)
+	for patient := l.afterLoss; ; patient = true {
+		holder, err := l.watch(ctx, staleAfter, patient)
 		if holder != "" {
 			waiting(holder)
-		} else if err == nil {
+			continue
+		}
+		if err == nil {
 			err = l.remove()
 		}
-		if gone(err) {
-			err = retry.Sleep(ctx, pollInterval)
+		if err != nil && !gone(err) {
+			return err
 		}
-		if err != nil {
+		if !l.always {
+			return l.as.Do(func() error {
+				return unix.Faccessat(unix.AT_FDCWD, filepath.Join(l.path, "../.."), unix.W_OK, unix.AT_EACCESS)
+			})
+		}
+		if err := l.create(); !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
 }
 
 // Hold keeps an acquired lock until ctx ends, and then releases it. It returns false as soon as
-// another attempt has broken the lock. An outage of the file system alone does not end it.
-func (l *Lock) Hold(ctx context.Context) bool {
-	for checked := l.now(); ; {
-		ended := retry.Sleep(ctx, touchInterval) != nil
-		if !ended {
-			_ = l.as.Do(l.touch) // the read tells what an error means
-		}
-		s, err := l.read()
-		switch {
-		case err == nil && s.content != l.content:
-			if ended || l.now()-checked > staleAfter || !l.replaceCopy(ctx) {
-				return false
-			}
-		case ended:
-			if err == nil {
+// another attempt has the lock. An outage of the file system alone does not end it.
+func (l *Lock) Hold(ctx context.Context, inDoubt func() bool) bool {
+	shown := l.always
+	hide := func() {
+		if shown {
+			if s, err := l.read(); err == nil && s.content == l.content {
 				_ = l.remove() // otherwise it goes stale
 			}
-			return true
-		case gone(err) && l.now()-checked > staleAfter: // its successor has come and gone
+		}
+		shown = false
+	}
+	defer hide()
+	for checked := l.now(); retry.Sleep(ctx, touchInterval) == nil; {
+		if !l.always && !inDoubt() {
+			hide()
+			checked = l.now()
+			continue
+		}
+		_ = l.as.Do(l.touch) // the read tells what an error means
+		s, err := l.read()
+		switch away := l.now()-checked > staleAfter; {
+		case err == nil && s.content != l.content && (away || !l.replaceCopy(ctx)):
 			return false
-		case gone(err): // the job has cleaned its directory
-			_ = l.create() // the next turn tries again
+		case gone(err) && away && shown: // its successor has come and gone
+			return false
+		case gone(err):
+			shown = l.create() == nil // the next turn tries again
 		case err != nil:
 			continue
+		default:
+			shown = true
 		}
 		checked = l.now()
 	}
+	return true
 }
 
 // replaceCopy takes the lock back from a file that nobody touches. Such a file is an older lock
 // that was restored with the directory, as by cp or tar.
 func (l *Lock) replaceCopy(ctx context.Context) bool {
 	for range 2 { // the copy may still be arriving during the first look
-		if holder, _ := l.watch(ctx, probeTime); holder == "" {
+		if holder, _ := l.watch(ctx, probeTime, false); holder == "" {
 			_, _ = l.remove(), l.create() // the next turn tries again
 			return true
 		}

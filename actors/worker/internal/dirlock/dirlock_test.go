@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +16,7 @@ import (
 // inAttempts runs f in virtual time, with the locks of two attempts. The first has acquired its own.
 func inAttempts(t *testing.T, f func(t *testing.T, first, second *Lock)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := entropy.Assignment{JobID: "j", Number: 7, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
+		a := entropy.Assignment{JobID: "j", Number: 7, AfterLoss: true, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
 		next := func() *Lock {
 			a.Attempt++
 			l := For(&a, "w", runas.Account{})
@@ -43,7 +44,7 @@ func holdFor(l *Lock, d time.Duration) <-chan bool {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), d)
 		defer cancel()
-		kept <- l.Hold(ctx)
+		kept <- l.Hold(ctx, func() bool { return false })
 	}()
 	return kept
 }
@@ -54,11 +55,10 @@ func TestLiveHolderKeepsItsLock(t *testing.T) {
 		if err := first.remove(); err != nil { // as git clean does
 			t.Fatal(err)
 		}
-		<-time.After(2 * touchInterval)
 		if got := second.Holder(t.Context()); got != "attempt 1 of job 7 on worker w" {
 			t.Errorf("the holder is %q", got)
 		}
-		if took := acquire(t, second); took < 55*time.Second || took > time.Minute || !<-kept {
+		if took := acquire(t, second); took < 55*time.Second || took > time.Minute+staleAfter || !<-kept {
 			t.Errorf("the lock was taken after %s", took)
 		}
 	})
@@ -123,4 +123,23 @@ func TestSuccessorsSeeTheLock(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLockShowsOnlyWhileTheLeaseIsInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l := For(&entropy.Assignment{JobID: "j", Spec: entropy.JobSpec{Cwd: dir, Batch: &entropy.Batch{}}}, "w", runas.Account{})
+		if took := acquire(t, l); took > 0 {
+			t.Errorf("the first attempt waited for %s", took)
+		}
+		var doubt atomic.Bool
+		go l.Hold(t.Context(), doubt.Load)
+		for _, want := range []bool{false, true, false} {
+			doubt.Store(want)
+			<-time.After(3 * touchInterval)
+			if list, err := os.ReadDir(dir); err != nil || len(list) > 0 != want {
+				t.Errorf("in doubt %t: the directory has %v, %v", want, list, err)
+			}
+		}
+	})
 }
