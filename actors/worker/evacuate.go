@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -267,6 +268,8 @@ func (j *evacuee) conclude(d *jobDelivery) {
 		j.Uploaded, j.Detail = true, "member 0 saved a checkpoint, which was uploaded"
 	case j.AwaitsSave:
 		j.Detail = "member 0 did not save in time; it may still save on SIGTERM, or else the job resumes from its previous checkpoint, if any"
+	case shipped.Saved(c):
+		j.Detail = "its directory was saved, and it continues with those files"
 	case !j.saves:
 		j.Detail = "it has no checkpoints, so it starts over"
 	case d.ready.Equal(j.ready):

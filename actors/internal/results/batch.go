@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -147,7 +148,8 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 	}
 }
 
-// yieldToProject leaves out the changes that the project already has, and those to files that the submitter has changed.
+// yieldToProject leaves out the changes to files that the submitter has changed. Those that the project
+// already has stay, for their modification times.
 func (d *directory) yieldToProject() error {
 	manifest, err := tree.Stored(d.store, d.job.Spec.Project.SHA256)
 	if err != nil {
@@ -155,12 +157,20 @@ func (d *directory) yieldToProject() error {
 	}
 	project := shipped.Index{}
 	project.AddTree(manifest)
-	var changed []string
+	executable := map[string]bool{}
+	for _, e := range manifest.Entries {
+		executable[e.Path] = e.Mode&0o100 != 0
+	}
+	var changed, declined []string
+	if b := d.job.Spec.Batch; b != nil {
+		declined = strings.Fields(b.Variables[shipped.DeclinedVariable])
+	}
 	d.start.Entries = slices.DeleteFunc(d.start.Entries, func(e shipped.Entry) bool {
 		own := project[e.Path]
 		switch {
-		case own != nil && own.Version() == e.Version():
-			return e.Source == nil || e.Source.Replaces != own.SHA256 // otherwise a job has changed its mode or time
+		case slices.Contains(declined, e.Mark()):
+		case own != nil && own.Version() == e.Version(): // unless the submitter has made a job's file executable
+			return e.Source == nil || e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
 			return false
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 )
@@ -211,7 +212,7 @@ func (r *run) batchEnvironment(list []string) []string {
 		env[v.name] = cmp.Or(env[v.name], v.value)
 	}
 	maps.Copy(env, r.batch.variables)
-	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable} { // they are for the worker
+	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable, shipped.DeclinedVariable} { // they are not for the job
 		delete(env, name)
 	}
 	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]

@@ -21,6 +21,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -171,7 +172,7 @@ func (r *run) rescueStrays(c *entropy.Completion) {
 			return cmp.Or(os.MkdirAll(to, 0o777), os.Rename(filepath.Join(r.dir.Path(), name), filepath.Join(to, name)))
 		}))
 	}
-	if len(strays) == 0 {
+	if r.noteFarStrays(c); len(strays) == 0 {
 		return
 	}
 	kept := "kept in " + aside
@@ -180,6 +181,24 @@ func (r *run) rescueStrays(c *entropy.Completion) {
 	}
 	failIfContinuing(c, fmt.Sprintf("it wrote %s outside the shipped directory (%s); submit it from a directory that contains all its files",
 		human.Some(strays, 3), kept))
+}
+
+// noteFarStrays reports new files in the workspace's inputs, and among the workspaces. They stay
+// where they are, because the latter may be another job's.
+func (r *run) noteFarStrays(c *entropy.Completion) {
+	var strays []string
+	for dir, shown := range map[string]string{r.dir.Inputs(): "../inputs/", filepath.Dir(r.dir.Path()): "../../"} {
+		list, _ := os.ReadDir(dir) // then the job could not write there either
+		for _, e := range list {
+			isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero()
+			if info, err := e.Info(); err == nil && !isWorkspace && r.item.As.UID == 0 && info.ModTime().After(r.placed) {
+				strays = append(strays, shown+e.Name())
+			}
+		}
+	}
+	if slices.Sort(strays); len(strays) > 0 {
+		c.Notes = append(c.Notes, cut(fmt.Sprintf("warning: %s, outside the shipped directory, changed while the job ran and was not saved", human.Some(strays, 3))))
+	}
 }
 
 // failIfContinuing fails a run whose files would be taken for complete. Any other gets a note.
@@ -213,7 +232,7 @@ func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 		return cmp.Or(err, os.MkdirAll(r.dir.Path()+"/"+name, 0o700), os.WriteFile(r.dir.Path()+"/"+name+"/state", text, 0o600))
 	}
 	err := write()
-	for system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil { // the job is not to blame
+	for try := 0; try < 10 && system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil; try++ { // its own files may fill the disk
 		err = write()
 	}
 	if err != nil {

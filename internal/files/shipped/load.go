@@ -84,6 +84,9 @@ func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
 		m.notef("%s", Unsaved(j, lost))
+		if len(j.Checkpoints) > 0 && j.State.Terminal() {
+			m.notef("to continue from the checkpoint of job %s, run: entropy retry --resume %s", Name(j), j.ID)
+		}
 	}
 	if err := m.AddAttempt(ctx, j, saved); err != nil || j.Parent() == "" || m.added[j.Parent()] {
 		return err

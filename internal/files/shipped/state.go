@@ -110,6 +110,13 @@ func (e *Entry) Version() string {
 	return string(e.Kind)
 }
 
+// DeclinedVariable is the entry of a batch job's variables with the [Entry.Mark] of each entry that
+// it does not take from its dependencies, because the submitter has fetched and then changed it.
+const DeclinedVariable = "SLURM_DECLINED_FILES"
+
+// Mark is a short name for one version of one path.
+func (e *Entry) Mark() string { return tree.Sum([]byte(e.Version() + "/" + e.Path))[:11] }
+
 // Supersedes reports whether e descends from another version.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 

@@ -30,10 +30,6 @@ func (j *Job) requeue() error {
 	if j.NoRequeue {
 		return errors.New("the job cannot be requeued, because it was submitted with --no-requeue")
 	}
-	if j.Copy {
-		fmt.Fprintln(os.Stderr,
-			"scontrol: warning: the job starts again in a new copy of its directory; only a checkpoint (#ENTROPY --checkpoint) carries files over")
-	}
 	if j.Rank > 0 {
 		return j.callRelay()
 	}

@@ -71,7 +71,10 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 		a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; see %s",
 			human.Count(len(aside)/2, "file"), ref, cli.Printable(aside[0]), cli.Printable(filepath.Join(dir, aside[1])))
 	}
-	return errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files)))
+	if err := errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files))); err != nil {
+		return err
+	}
+	return restoreTimes(dir, files)
 }
 
 // isKept reports whether a local file is one of the versions that lost a conflict.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -180,6 +181,39 @@ func (b *batchJob) takeResults(c *chain) error {
 		default:
 			spec.After[i].Into = slurm.ResultDir(i, up.Array != nil)
 		}
+	}
+	return nil
+}
+
+// maxDeclined keeps shipped.DeclinedVariable within the length of a variable.
+const maxDeclined = 300
+
+// declineChanged keeps the job from getting the files of dependencies that the user has fetched and then
+// changed. The control plane cannot tell a deleted or reverted file from one that was never fetched.
+func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
+	service, err := b.a.Connect()
+	if err != nil || b.sub.Spec.Project == nil {
+		return err
+	}
+	var marks []string
+	for _, up := range c.after {
+		if up == nil || !up.State.Terminal() || ranInPlace(up) || !b.sameDirectory(up) {
+			continue
+		}
+		changed, err := jobcmd.ChangedSinceFetch(ctx, b.a, service, up, b.dir)
+		if err != nil {
+			return err
+		}
+		for i := range changed {
+			marks = append(marks, changed[i].Mark())
+		}
+		if len(marks) > maxDeclined {
+			return cli.Usagef("more than %d fetched files of job %s were changed or deleted", maxDeclined, cli.JobRef(up)).
+				WithHint("leave out the dependency to ship the directory as it is")
+		}
+	}
+	if len(marks) > 0 {
+		b.sub.Spec.Batch.Variables[shipped.DeclinedVariable] = strings.Join(marks, " ")
 	}
 	return nil
 }

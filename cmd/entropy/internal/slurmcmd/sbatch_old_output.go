@@ -29,7 +29,7 @@ func (b *batchJob) warnOfOldOutput(submitted time.Time) {
 		// The job may have started, and renamed the file.
 		if !spec.Append && slurm.NamesOneJob(pattern, b.sub.Array != nil) && (isOld(path) || isOld(path+slurm.OldSuffix)) {
 			b.a.Notef("warning: %s is from an earlier job of the same number, and gets the suffix %s when this one starts; "+
-				"an admin can skip the old numbers with: entropy policy set --next-job-number N", cli.Printable(name), slurm.OldSuffix)
+				"an admin can skip the old numbers, as in: entropy policy set --next-job-number 500000", cli.Printable(name), slurm.OldSuffix)
 		}
 	}
 }

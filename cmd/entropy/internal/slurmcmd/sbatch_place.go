@@ -78,7 +78,10 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err != nil {
 		return err
 	}
-	return b.takeResults(chain)
+	if err := b.takeResults(chain); err != nil {
+		return err
+	}
+	return b.declineChanged(ctx, chain)
 }
 
 // inform writes a note that needs no attention.

@@ -106,7 +106,8 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 }
 
 // localVariable matches the variables that describe the host, the account or the shell of an attempt.
-var localVariable = lazyregexp.New(`^(_|HOME|HOSTNAME|LOGNAME|(OLD)?PWD|PATH|SHELL|SHLVL|USER|SLURM_(SUBMIT_HOST|UMASK|RLIMIT_STACK|PARENT_DIRS)|ENTROPY_.*)$`)
+var localVariable = lazyregexp.New(`^(_|HOME|HOSTNAME|LOGNAME|(OLD)?PWD|PATH|SHELL|SHLVL|USER|` +
+	`SLURM_(SUBMIT_HOST|UMASK|RLIMIT_STACK|PARENT_DIRS|DECLINED_FILES)|ENTROPY_.*)$`)
 
 // omitSurroundings removes from a spec what sbatch records of the place where it runs, which
 // differs in the next attempt. It does not modify what the spec shares.
