@@ -114,7 +114,7 @@ func (a *Actor) Receive(c *es.Context) {
 		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
 			a.onCommand(c, m)
 		}
-	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, Save:
+	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail, claims.Save:
 		a.onMail(c, m)
 	case *claims.Claim:
 		a.onClaim(c, m)

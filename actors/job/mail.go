@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 )
 
 // FindMail asks where messages are stored. The answer is a [*FoundMail].
@@ -126,7 +127,7 @@ func (a *Actor) loadMail(c *es.Context, message any) error {
 		if m.Key != "" {
 			err = a.extendMail(0, m.KeySince)
 		}
-	case Save:
+	case claims.Save:
 		err = a.prepareClaims(c, m.AssignmentID)
 	}
 	return cmp.Or(err, a.extendMail(first, time.Time{}))
@@ -199,7 +200,7 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		cmd = m
 	case entropy.FinishMail:
 		cmd = a.informDone(m)
-	case Save:
+	case claims.Save:
 		cmd = a.informSave(m)
 	}
 	// The command depends on the index, so it must not be decided again after a conflict.

@@ -57,14 +57,8 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 	}})
 }
 
-// Save asks to store an actor's state. The answer is an [*Outcome].
-type Save struct {
-	entropy.SaveState
-	UnreadEnds bool // a child's end will wake it at once
-}
-
 // informSave completes a save with what the indexes know.
-func (a *Actor) informSave(save Save) entropy.SaveState {
+func (a *Actor) informSave(save claims.Save) entropy.SaveState {
 	m, box := save.SaveState, a.job.Mail()
 	m.Through = max(cmp.Or(m.Through, a.job.ActorRecord().Through), box.Done)
 	for a.mail.messages[m.Through+1].rejected { // no attempt gets it, so it must not end a sleep

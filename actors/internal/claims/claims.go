@@ -37,6 +37,12 @@ type Claim struct {
 	Refused    []string // names to forget
 }
 
+// Save asks a job's actor to store its state, which closes claims.
+type Save struct {
+	entropy.SaveState
+	UnreadEnds bool // a child's end will wake it at once
+}
+
 // Named answers a request.
 type Named struct {
 	Name      string

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -41,7 +42,7 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 		invalid = entropy.Errorf(entropy.CodeTooLarge, "the state has more than the %d bytes that are allowed; the last saved one is kept", entropy.MaxMailBody)
 	}
 	err := cmp.Or(denied, invalid)
-	save := job.Save{SaveState: entropy.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}}
+	save := claims.Save{SaveState: entropy.SaveState{AssignmentID: attempt, Value: value, Through: state.Through}}
 	if state.Ends != nil {
 		save.Ends = *state.Ends
 	}
@@ -62,7 +63,7 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 
 // planSleep sets the position after which a child's end is news to an actor. One that does not
 // receive ends may have looked at its children at any time since it woke.
-func (s *Service) planSleep(ctx context.Context, id entropy.JobID, save *job.Save, receivesEnds bool) error {
+func (s *Service) planSleep(ctx context.Context, id entropy.JobID, save *claims.Save, receivesEnds bool) error {
 	j, err := s.actor(ctx, id)
 	if err != nil {
 		return err
