@@ -8,13 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
 )
 
-// lockDirectory waits until no other copy of a batch job runs in its shared directory, and kills the run
-// if one takes its place later. The wait does not count toward the run timeout. Call unlock in any case.
+// lockDirectory waits until no other copy of a batch job runs in its shared directory, and suspends the run
+// if one may have taken its place. The wait does not count toward the run timeout. Call unlock in any case.
 func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func(), err error) {
 	a := &r.item.Assignment
 	lock := dirlock.For(a, r.item.Worker, r.item.As)
@@ -30,18 +32,48 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 	}
 	ctx, release := context.WithCancel(context.Background())
 	var holder sync.WaitGroup
-	holder.Go(func() {
-		if !lock.Hold(ctx, r.leaseInDoubt) && ctx.Err() == nil {
-			r.e.watch.Stop(a.AssignmentID, entropy.ReasonSuperseded)
-			r.Kill() // a handler of SIGTERM would write to the successor's files
-		}
-	})
+	holder.Go(func() { lock.Hold(ctx, r.leaseInDoubt, func() { r.suspend(ctx) }) })
 	return func() { release(); holder.Wait() }, nil
 }
 
 // leaseInDoubt reports whether a renewal of the run's lease is overdue, so that it may soon be replaced.
 func (r *run) leaseInDoubt() bool {
 	return boottime.Now()-max(r.began, time.Duration(r.renewed.Load())) > min(r.item.Assignment.TTL.D()/2, dirlock.MaxSilence)
+}
+
+// suspend stops the run's processes until its lease has been renewed twice: the first heartbeat after
+// an absence may be answered before the order to stop. At such an order it kills them, because a
+// handler of SIGTERM would write to the successor's files.
+func (r *run) suspend(ctx context.Context) {
+	r.e.log.Warn("a job may have been replaced, and is suspended until the control plane confirms it", "job_id", r.item.Assignment.JobID)
+	for last, renewals := r.renewed.Load(), 0; renewals < 2; {
+		r.signalAll(unix.SIGSTOP) // each time, for a process that was just being created
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.halted:
+			r.Kill()
+			return
+		case <-time.After(time.Second):
+		}
+		if at := r.renewed.Load(); at != last {
+			last, renewals = at, renewals+1
+		}
+	}
+	r.signalAll(unix.SIGCONT)
+}
+
+func (r *run) signalAll(signal unix.Signal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tree == nil || r.ended {
+		return
+	}
+	_ = unix.Kill(-r.tree.leader, signal) // it may have ended just now
+	others, _ := r.tree.processes()
+	for pid := range others {
+		_ = unix.Kill(pid, signal) // likewise
+	}
 }
 
 func (r *run) acquire(lock *dirlock.Lock, log io.Writer) (interrupted bool, err error) {

@@ -5,7 +5,7 @@
 // not see it; see fcntl(2) and nfs(5). This one needs only exclusive creation, and that opening a file fetches
 // its attributes (close-to-open consistency). It compares no clocks of two hosts.
 //
-// Most jobs have the file only while their lease is in doubt, because tar, git clone and the like notice it.
+// Most jobs have the file only once their lease has been in doubt, because tar, git clone and the like notice it.
 // It is the .gitignore of a directory of its own, so that Git neither shows, commits nor stashes it.
 package dirlock
 
@@ -53,7 +53,7 @@ type Lock struct {
 	as      runas.Account
 
 	afterLoss bool // the attempt before may still run, so a missing file proves nothing yet
-	always    bool // the file is there even while the lease is sure
+	always    bool // the file is there from the start
 
 	// Tests replace these.
 	now   func() time.Duration
@@ -73,7 +73,7 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 		key = fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
 	} else if s.Array != nil && s.Array.MaxRunning == 1 {
 		key = string(s.Array.Of)
-	} else if s.Disconnect.Worker == entropy.DisconnectStop { // it ends with its lease
+	} else if s.Disconnect.Worker == entropy.DisconnectStop && len(s.After) == 0 { // it ends with its lease
 		return nil
 	}
 	path, awaited := pathOf(s.Cwd, key), []string(nil)
@@ -256,52 +256,38 @@ func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
 	}
 }
 
-// Hold keeps an acquired lock until ctx ends, and then releases it. It returns false as soon as
-// another attempt has the lock. An outage of the file system alone does not end it.
-func (l *Lock) Hold(ctx context.Context, inDoubt func() bool) bool {
+// Hold keeps an acquired lock until ctx ends, and then releases it.
+//
+// A holder that was frozen or cut off from the file server, or that finds another's file, may have
+// been replaced. Only the control plane knows, so if the lease is in doubt, Hold calls suspend. That
+// must keep the job from running, and return when the lease was renewed or ctx has ended.
+func (l *Lock) Hold(ctx context.Context, inDoubt func() bool, suspend func()) {
 	shown := l.always
-	hide := func() {
-		if shown {
-			if s, err := l.read(); err == nil && s.content == l.content {
-				_ = l.remove() // otherwise it goes stale
-			}
-		}
-		shown = false
-	}
-	defer hide()
 	for checked := l.now(); retry.Sleep(ctx, touchInterval) == nil; {
-		if !l.always && !inDoubt() {
-			hide()
+		if shown = shown || inDoubt(); !shown {
 			checked = l.now()
 			continue
 		}
-		_ = l.as.Do(l.touch) // the read tells what an error means
 		s, err := l.read()
-		switch away := l.now()-checked > staleAfter; {
-		case err == nil && s.content != l.content && (away || !l.replaceCopy(ctx)):
-			return false
-		case gone(err) && away && shown: // its successor has come and gone
-			return false
-		case gone(err):
-			shown = l.create() == nil // the next turn tries again
-		case err != nil:
+		if err != nil && !gone(err) {
 			continue
-		default:
-			shown = true
 		}
-		checked = l.now()
-	}
-	return true
-}
-
-// replaceCopy takes the lock back from a file that nobody touches. Such a file is an older lock
-// that was restored with the directory, as by cp or tar.
-func (l *Lock) replaceCopy(ctx context.Context) bool {
-	for range 2 { // the copy may still be arriving during the first look
-		if holder, _ := l.watch(ctx, probeTime, false); holder == "" {
-			_, _ = l.remove(), l.create() // the next turn tries again
-			return true
+		foreign := err == nil && s.content != l.content
+		if (foreign || l.now()-checked > staleAfter) && inDoubt() {
+			suspend()
+			checked = l.now()
+			continue
+		}
+		if checked = l.now(); err == nil && !foreign {
+			_ = l.as.Do(l.touch) // the next turn tries again
+		} else { // the job has cleaned its directory, or restored it with an older lock
+			_, _ = l.remove(), l.create() // likewise
 		}
 	}
-	return false
+	if !shown {
+		return
+	}
+	if s, err := l.read(); err == nil && (s.content == l.content || !inDoubt()) {
+		_ = l.remove() // otherwise it goes stale
+	}
 }

@@ -2,6 +2,7 @@ package dirlock
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -39,12 +40,14 @@ func acquire(t *testing.T, l *Lock) time.Duration {
 	return time.Since(began)
 }
 
+// holdFor holds a lock whose lease is in doubt, and reports whether its job was never suspended.
 func holdFor(l *Lock, d time.Duration) <-chan bool {
 	kept := make(chan bool, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), d)
 		defer cancel()
-		kept <- l.Hold(ctx, func() bool { return false })
+		l.Hold(ctx, func() bool { return true }, cancel)
+		kept <- errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}()
 	return kept
 }
@@ -78,18 +81,16 @@ func TestDeadHolderLosesItsLock(t *testing.T) {
 	})
 }
 
-// A holder that was cut off from the file server continues, unless a successor ran meanwhile.
+// A holder that was cut off from the file server continues only if its lease is sure.
 func TestHolderReturnsFromAnOutage(t *testing.T) {
-	for _, replaced := range []bool{false, true} {
-		inAttempts(t, func(t *testing.T, first, second *Lock) {
+	for _, doubt := range []bool{false, true} {
+		inAttempts(t, func(t *testing.T, first, _ *Lock) {
 			first.touch = func() error { <-time.After(time.Minute); return nil }
-			kept := holdFor(first, 2*time.Minute)
-			if replaced {
-				acquire(t, second)
-				<-holdFor(second, time.Second)
-			}
-			if <-kept == replaced {
-				t.Errorf("kept and replaced are both %t", replaced)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			first.Hold(ctx, func() bool { return doubt }, cancel)
+			if suspended := errors.Is(ctx.Err(), context.Canceled); suspended != doubt {
+				t.Errorf("in doubt %t, suspended %t", doubt, suspended)
 			}
 		})
 	}
@@ -97,12 +98,14 @@ func TestHolderReturnsFromAnOutage(t *testing.T) {
 
 func TestRestoredCopyOfALockIsReplaced(t *testing.T) {
 	inAttempts(t, func(t *testing.T, first, second *Lock) {
-		kept := holdFor(first, time.Minute)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer func() { cancel(); synctest.Wait() }()
+		go first.Hold(ctx, func() bool { return false }, nil)
 		if err := os.WriteFile(first.path, []byte("attempt 0\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(staleAfter)
-		if got := second.Holder(t.Context()); !<-kept || got != "attempt 1 of job 7 on worker w" {
+		if got := second.Holder(t.Context()); got != "attempt 1 of job 7 on worker w" {
 			t.Errorf("the lock was lost to %q", got)
 		}
 	})
@@ -125,7 +128,7 @@ func TestSuccessorsSeeTheLock(t *testing.T) {
 	}
 }
 
-func TestLockShowsOnlyWhileTheLeaseIsInDoubt(t *testing.T) {
+func TestLockShowsOnceTheLeaseIsInDoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		l := For(&entropy.Assignment{JobID: "j", Spec: entropy.JobSpec{Cwd: dir, Batch: &entropy.Batch{}}}, "w", runas.Account{})
@@ -133,12 +136,14 @@ func TestLockShowsOnlyWhileTheLeaseIsInDoubt(t *testing.T) {
 			t.Errorf("the first attempt waited for %s", took)
 		}
 		var doubt atomic.Bool
-		go l.Hold(t.Context(), doubt.Load)
-		for _, want := range []bool{false, true, false} {
-			doubt.Store(want)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer func() { cancel(); synctest.Wait() }()
+		go l.Hold(ctx, doubt.Load, nil)
+		for i, want := range []bool{false, true, true} {
+			doubt.Store(i == 1)
 			<-time.After(3 * touchInterval)
 			if list, err := os.ReadDir(dir); err != nil || len(list) > 0 != want {
-				t.Errorf("in doubt %t: the directory has %v, %v", want, list, err)
+				t.Errorf("step %d: the directory has %v, %v", i, list, err)
 			}
 		}
 	})
