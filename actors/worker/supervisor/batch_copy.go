@@ -75,6 +75,9 @@ func (r *run) restoreCopy(c *entropy.Completion) error {
 	} else if c.Notes = append(c.Notes, r.copy.notes...); a.Spec.Checkpoint != nil {
 		err = jobcopy.Checkpointed.Write(r.dir.Path(), &jobcopy.Running{Copy: r.copy.Copy, Placed: r.placed})
 	}
+	if err == nil { // the job may fill the disk
+		err = r.writeState(make([]byte, stateRoom+1024*len(r.copy.Start.Entries)))
+	}
 	if err == nil {
 		r.copy.beside, err = os.ReadDir(r.dir.Path())
 	}
@@ -210,6 +213,24 @@ func failIfContinuing(c *entropy.Completion, why string) {
 	}
 }
 
+const (
+	stateDir  = "/copy-saved" // in the workspace
+	stateRoom = 128 << 10     // bytes reserved for the entries that a run adds
+)
+
+// writeState replaces the content of the file with the directory's state, in the blocks that it has.
+func (r *run) writeState(text []byte) error {
+	if err := os.MkdirAll(r.dir.Path()+stateDir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(r.dir.Path()+stateDir+"/state", os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	return cmp.Or(err, f.Truncate(int64(len(text))), f.Close())
+}
+
 // saveCopy adds the state of the directory to the files that were collected.
 func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 	c, a := &x.Completion, &r.item.Assignment
@@ -220,7 +241,6 @@ func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 		failIfContinuing(c, fmt.Sprintf("its directory has %d or more new or changed files; pack them into an archive", entropy.MaxJobArtifacts))
 		return
 	}
-	const name = "copy-saved"
 	var text []byte
 	write := func() error {
 		var state shipped.State
@@ -229,7 +249,7 @@ func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 			return err
 		}
 		text, err = json.Marshal(state)
-		return cmp.Or(err, os.MkdirAll(r.dir.Path()+"/"+name, 0o700), os.WriteFile(r.dir.Path()+"/"+name+"/state", text, 0o600))
+		return cmp.Or(err, r.writeState(text))
 	}
 	err := write()
 	for try := 0; try < 10 && system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil; try++ { // its own files may fill the disk
@@ -240,7 +260,7 @@ func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 		return
 	}
 	c.Artifacts = append(c.Artifacts, entropy.Artifact{Name: shipped.StateName(a.AssignmentID), SHA256: filetree.Sum(text), Size: int64(len(text))})
-	x.Files = append(x.Files, spool.File{Root: r.dir.Path() + "/" + name, Name: "state"})
+	x.Files = append(x.Files, spool.File{Root: r.dir.Path() + stateDir, Name: "state"})
 	for i := range x.Files {
 		x.Files[i].Needed = true
 	}

@@ -174,6 +174,9 @@ func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
 // stateOf reads the state that one node saved with its files.
 func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*Source, id entropy.AssignmentID) (State, error) {
 	if files[StateName(id)] == nil {
+		if Is(&j.Spec) {
+			m.notef("job %s saved only regular files, without links and deletions: its disk was full, or its worker is of an earlier release", Name(j))
+		}
 		return m.deriveState(ctx, j, files)
 	}
 	r, err := m.Store.Open(ctx, files[StateName(id)])

@@ -114,8 +114,10 @@ func (e *Entry) Version() string {
 // it does not take from its dependencies, because the submitter has fetched and then changed it.
 const DeclinedVariable = "SLURM_DECLINED_FILES"
 
-// Mark is a short name for one version of one path.
-func (e *Entry) Mark() string { return tree.Sum([]byte(e.Version() + "/" + e.Path))[:11] }
+// Mark is a short name for one job's version of one path.
+func (e *Entry) Mark() string {
+	return tree.Sum([]byte(e.Writer + "/" + e.Version() + "/" + e.Path))[:11]
+}
 
 // Supersedes reports whether e descends from another version.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }

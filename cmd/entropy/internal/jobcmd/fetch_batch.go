@@ -117,12 +117,16 @@ func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
 		if e.Kind == tree.Dir {
 			_ = root.Remove(name) // the file or link that it replaces, if any
 			err = cmp.Or(err, root.MkdirAll(name, 0o755))
-		} else if !path.IsAbs(e.Target) && filepath.IsLocal(path.Join(path.Dir(e.Path), e.Target)) {
+		} else if staysInside(&e) {
 			_ = root.Remove(name) // likewise
 			err = cmp.Or(err, root.MkdirAll(filepath.Dir(name), 0o755), root.Symlink(filepath.FromSlash(e.Target), name))
 		}
 	}
 	return err
+}
+
+func staysInside(link *shipped.Entry) bool {
+	return !path.IsAbs(link.Target) && filepath.IsLocal(path.Join(path.Dir(link.Path), link.Target))
 }
 
 // downloads groups files by the job that has them. A file that goes to two paths is in two groups.

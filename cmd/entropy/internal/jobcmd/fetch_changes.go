@@ -29,7 +29,7 @@ func restoreTimes(dir string, files []shipped.Entry) error {
 	return nil
 }
 
-// ChangedSinceFetch returns the files and directories of a finished batch job that the user has
+// ChangedSinceFetch returns the entries of a finished batch job that the user has
 // changed or deleted in dir. It returns none unless dir shows that the job was fetched there.
 func ChangedSinceFetch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) ([]shipped.Entry, error) {
 	store := batchStore{a, service}
@@ -47,11 +47,20 @@ func ChangedSinceFetch(ctx context.Context, a *cli.App, service cli.Client, j *e
 		return nil, err
 	}
 	state, _ := merged.Result()
-	return slices.DeleteFunc(state.Entries, func(e shipped.Entry) bool {
-		local := localEntry(ctx, dir, e.Path)
-		return e.Kind != tree.File && e.Kind != tree.Dir || local != nil && local.Version() == e.Version() ||
-			localEntry(ctx, dir, e.AsidePath()) != nil // it never took its place here
-	}), nil
+	return slices.DeleteFunc(state.Entries, func(e shipped.Entry) bool { return !userChanged(ctx, dir, &e) }), nil
+}
+
+// userChanged reports whether dir differs from how fetching an entry has left it.
+func userChanged(ctx context.Context, dir string, e *shipped.Entry) bool {
+	switch {
+	case e.Kind == shipped.Gone: // a fetch deletes nothing
+		info, err := os.Lstat(filepath.Join(dir, filepath.FromSlash(e.Path)))
+		return err == nil && info.ModTime().After(e.At)
+	case e.Kind == tree.Link && !staysInside(e), localEntry(ctx, dir, e.AsidePath()) != nil: // it never took its place here
+		return false
+	}
+	local := localEntry(ctx, dir, e.Path)
+	return local == nil || local.Version() != e.Version()
 }
 
 // wasFetched reports whether dir has a file of a job's last attempt, with its exact time.

@@ -195,9 +195,13 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
 	if err != nil || b.sub.Spec.Project == nil {
 		return err
 	}
-	var marks []string
+	var marks, earlier []string
 	for _, up := range c.after {
-		if up == nil || !up.State.Terminal() || ranInPlace(up) || !b.sameDirectory(up) {
+		if up == nil || ranInPlace(up) || !b.sameDirectory(up) {
+			continue
+		}
+		// A parallel branch may still have what this one has declined.
+		if earlier = append(earlier, strings.Fields(up.Spec.Batch.Variables[shipped.DeclinedVariable])...); !up.State.Terminal() {
 			continue
 		}
 		changed, err := jobcmd.ChangedSinceFetch(ctx, b.a, service, up, b.dir)
@@ -212,7 +216,7 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
 				WithHint("leave out the dependency to ship the directory as it is")
 		}
 	}
-	if len(marks) > 0 {
+	if marks = append(marks, earlier[:min(len(earlier), maxDeclined-len(marks))]...); len(marks) > 0 {
 		b.sub.Spec.Batch.Variables[shipped.DeclinedVariable] = strings.Join(marks, " ")
 	}
 	return nil
