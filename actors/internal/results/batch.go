@@ -137,7 +137,11 @@ func (d *directory) lastSaved(j *entropy.Job) *entropy.Attempt {
 
 func (d *directory) keepAside(losers []shipped.Entry) {
 	var size int64
-	for i, e := range losers {
+	kept := map[string]bool{}
+	for i := range d.start.Entries {
+		kept[d.start.Entries[i].Path] = true
+	}
+	for i, e := range slices.DeleteFunc(losers, func(e shipped.Entry) bool { return kept[e.Path] }) {
 		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
 			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
 				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",
@@ -162,6 +166,7 @@ func (d *directory) yieldToProject() error {
 		executable[e.Path] = e.Mode&0o100 != 0
 	}
 	var changed, declined []string
+	var unseen []shipped.Entry
 	if b := d.job.Spec.Batch; b != nil {
 		declined = strings.Fields(b.Variables[shipped.DeclinedVariable])
 	}
@@ -173,6 +178,9 @@ func (d *directory) yieldToProject() error {
 			return e.Source == nil || e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
 			return false
+		case e.Source != nil:
+			unseen = append(unseen, e)
+			return true
 		}
 		changed = append(changed, fmt.Sprintf("%s (job %s)", e.Path, e.Writer))
 		return true
@@ -180,7 +188,23 @@ func (d *directory) yieldToProject() error {
 	if len(changed) > 0 {
 		d.start.Notes = append(d.start.Notes, "the submitted version is used, and not that of an earlier job, for "+human.Some(changed, 5))
 	}
+	d.reportUnseen(unseen)
 	return nil
+}
+
+// reportUnseen makes a conflict of the files that the project overrides although the submitter may not have seen them.
+func (d *directory) reportUnseen(files []shipped.Entry) {
+	if len(files) == 0 {
+		return
+	}
+	names := make([]string, len(files))
+	for i := range files {
+		names[i] = fmt.Sprintf("%s (job %s)", files[i].Path, files[i].Writer)
+		files[i].Path = files[i].AsidePath()
+	}
+	d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf("conflict: in job %s, the submitted version is used, and not that of an earlier job, for %s; see %s",
+		shipped.Name(d.job), human.Some(names, 5), files[0].Path))
+	d.keepAside(files)
 }
 
 // Jobs implements shipped.Store.

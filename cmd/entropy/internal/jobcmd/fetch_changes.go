@@ -79,6 +79,6 @@ func (s batchStore) wasFetched(ctx context.Context, j *entropy.Job, dir string) 
 			return false
 		}
 		info, err := os.Lstat(filepath.Join(dir, filepath.FromSlash(e.Path)))
-		return err == nil && info.ModTime().UnixMicro() == e.Modified/1000
+		return err == nil && info.ModTime().UnixMicro() == e.Modified/1000 && !userChanged(ctx, dir, &e)
 	}), nil
 }
