@@ -278,7 +278,7 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
-	warnAt := r.began + r.lockWait + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
+	warnAt := r.began + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
 	tick := time.NewTicker(batchPoll)
 	defer tick.Stop()
 	for {
@@ -287,7 +287,7 @@ func (r *run) watchBatch() {
 			return
 		case <-tick.C:
 		}
-		if !warned && boottime.Now() >= warnAt {
+		if !warned && boottime.Now()-time.Duration(r.paused.Load()) >= warnAt {
 			name, _ := entropy.ParseSignal(spec.Batch.Signal) // the spec is valid
 			warned = r.deliver(unix.SignalNum(name), Signal{Steps: !spec.Batch.SignalShell})
 		}

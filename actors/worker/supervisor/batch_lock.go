@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"time"
 
@@ -32,8 +33,28 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 	}
 	ctx, release := context.WithCancel(context.Background())
 	var holder sync.WaitGroup
+	waited := r.paused.Load()
 	holder.Go(func() { lock.Hold(ctx, r.leaseInDoubt, func() { r.suspend(ctx) }) })
-	return func() { release(); holder.Wait() }, nil
+	return func() {
+		release()
+		holder.Wait()
+		if d := time.Duration(r.paused.Load() - waited); d > 0 {
+			c.Notes = append(c.Notes, fmt.Sprintf("it was suspended for %s, while its worker could not tell whether it had been replaced", d.Round(time.Second)))
+		}
+	}, nil
+}
+
+// pauseTimeout stops the clock of the run timeout and of --signal, until resume is called.
+func (r *run) pauseTimeout() (resume func()) {
+	a, since := &r.item.Assignment, boottime.Now()
+	before := time.Duration(r.paused.Swap(math.MaxInt64))
+	r.e.watch.SetTimeout(a.AssignmentID, 0)
+	return func() {
+		paused := before + boottime.Now() - since
+		if r.paused.Store(int64(paused)); a.Spec.RunTimeout > 0 {
+			r.e.watch.SetTimeout(a.AssignmentID, r.began+paused+a.Spec.RunTimeout.D())
+		}
+	}
 }
 
 // leaseInDoubt reports whether a renewal of the run's lease is overdue, so that it may soon be replaced.
@@ -46,14 +67,18 @@ func (r *run) leaseInDoubt() bool {
 // handler of SIGTERM would write to the successor's files.
 func (r *run) suspend(ctx context.Context) {
 	r.e.log.Warn("a job may have been replaced, and is suspended until the control plane confirms it", "job_id", r.item.Assignment.JobID)
+	defer r.pauseTimeout()()
+	halted := r.halted
 	for last, renewals := r.renewed.Load(), 0; renewals < 2; {
 		r.signalAll(unix.SIGSTOP) // each time, for a process that was just being created
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.halted:
-			r.Kill()
-			return
+		case <-halted:
+			if halted = nil; r.reason != entropy.ReasonTimeout { // then a renewal lets it use the rest of its grace period
+				r.Kill()
+				return
+			}
 		case <-time.After(time.Second):
 		}
 		if at := r.renewed.Load(); at != last {
@@ -77,7 +102,6 @@ func (r *run) signalAll(signal unix.Signal) {
 }
 
 func (r *run) acquire(lock *dirlock.Lock, log io.Writer) (interrupted bool, err error) {
-	a := &r.item.Assignment
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	go func() {
@@ -89,15 +113,11 @@ func (r *run) acquire(lock *dirlock.Lock, log io.Writer) (interrupted bool, err 
 		case <-ctx.Done():
 		}
 	}()
-	began := boottime.Now()
-	r.e.watch.SetTimeout(a.AssignmentID, 0)
+	defer r.pauseTimeout()()
 	var once sync.Once
 	err = lock.Acquire(ctx, func(holder string) {
 		once.Do(func() { fmt.Fprintf(log, "[entropy: waiting for %s, which still runs in this directory]\n", holder) })
 	})
-	if r.lockWait = boottime.Now() - began; a.Spec.RunTimeout > 0 {
-		r.e.watch.SetTimeout(a.AssignmentID, r.began+r.lockWait+a.Spec.RunTimeout.D())
-	}
 	if err != nil && ctx.Err() != nil {
 		return true, context.Cause(ctx)
 	}

@@ -33,9 +33,9 @@ type run struct {
 	place     *place // nil: its directories are never passed on
 	untouched bool   // it has ended and left no trace in its place
 
-	began    time.Duration // on the boot clock
-	renewed  atomic.Int64  // when its lease last was, likewise; 0: not yet
-	lockWait time.Duration // see lockDirectory
+	began   time.Duration // on the boot clock
+	renewed atomic.Int64  // when its lease last was, likewise; 0: not yet
+	paused  atomic.Int64  // how long it was kept from running; see pauseTimeout
 
 	shared string // a name that the working directories of all members have; "" for none
 
