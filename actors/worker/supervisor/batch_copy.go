@@ -124,6 +124,9 @@ func (r *run) applyStart(start *shipped.Start, origin string) (err error) {
 		}
 		if state, err := shipped.ReadSnapshot(snapshot); err == nil {
 			r.copy.Start, from, what = state, snapshot, "continues with the files of its checkpoint of "+saved.At.Format(time.RFC3339)
+			if a.Members > 1 {
+				what += ", which lacks what the nodes after the first wrote in that attempt"
+			}
 		} else if !os.IsNotExist(err) {
 			return err
 		}

@@ -236,7 +236,10 @@ func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, erro
 			d.On = entropy.OnEnd
 			jobs, err := m.available(ctx, d)
 			for i := 0; i < len(jobs) && err == nil; i++ {
-				err = before.Add(ctx, jobs[i])
+				if err = before.Add(ctx, jobs[i]); j.State.Terminal() && !jobs[i].State.Terminal() {
+					before.conflicts = appendNew(before.conflicts, fmt.Sprintf(
+						"conflict: job %s ended before job %s, so the chain lacks that job's last changes; fetch it separately", Name(j), Name(jobs[i])))
+				}
 			}
 			if err != nil {
 				return State{}, err
