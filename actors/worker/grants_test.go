@@ -139,9 +139,10 @@ func TestGrantStartsOrReturns(t *testing.T) {
 }
 
 func recallOvertakesGrants(t *testing.T, g *granting) {
-	recalled := make(chan struct{})
-	g.reply = func() error { <-recalled; return nil }
+	claimed, recalled := make(chan struct{}, 1), make(chan struct{})
+	g.reply = func() error { retry.Wake(claimed); <-recalled; return nil }
 	startNode(t, g.config())
+	<-claimed // the registration has no recall, so it must not have its version
 	g.recall(t)
 	close(recalled)
 	g.finish(t, 0)
