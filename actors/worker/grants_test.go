@@ -75,6 +75,12 @@ func (g *granting) Directives(ctx context.Context, q entropy.DirectivesRequest) 
 	return d, err
 }
 
+func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
+	reply, err := g.fabric.Heartbeat(ctx, h)
+	reply.Directives.Recall = min(reply.Directives.Version, 1)
+	return reply, err
+}
+
 // recall returns when the worker has carried out a recall of the first claim.
 func (g *granting) recall(t *testing.T) {
 	g.do(func() { g.version++ })
