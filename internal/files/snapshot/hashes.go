@@ -27,15 +27,18 @@ func stampOf(local string, info fs.FileInfo) stamp {
 	return s
 }
 
-// settled reports whether another write would change the stamp: two writes within one tick of
+// settlesAt returns from when another write would change the stamp: two writes within one tick of
 // the file system's clock do not.
-func (s stamp) settled(now time.Time) bool {
+func (s stamp) settlesAt() time.Time {
 	last, tick := max(s.modified, s.changed), 50*time.Millisecond
 	if last%1e9 == 0 {
 		tick = 2 * time.Second
 	}
-	return now.UnixNano()-last > int64(tick)
+	return time.Unix(0, last).Add(tick)
 }
+
+// hashTime estimates how long the file takes to hash, at 1 GB/s.
+func (s stamp) hashTime() time.Duration { return time.Duration(s.size) }
 
 // hashesKept is how long the hashes of a directory are kept after they last changed.
 const hashesKept = 30 * 24 * time.Hour
@@ -97,9 +100,15 @@ func (c *hashCache) of(key string, compute func() (string, error)) (sum string, 
 	return sum, nil
 }
 
+// ofFile returns the hash of a file; compute must verify the stamp after reading. The hash of a file
+// that was just written is cached only if waiting for it to settle costs less than hashing it again.
 func (c *hashCache) ofFile(s stamp, compute func() (string, error)) (string, error) {
-	if c.file == "" || !s.settled(c.began) {
+	unsettled := s.settlesAt().Sub(c.began)
+	if c.file == "" || unsettled > min(s.hashTime(), 2*time.Second) {
 		return compute()
+	}
+	if unsettled > 0 {
+		time.Sleep(time.Until(s.settlesAt()))
 	}
 	return c.of(fmt.Sprintf("%x %x %x %x %x %s", s.device, s.inode, s.size, s.modified, s.changed, s.name), compute)
 }

@@ -141,6 +141,27 @@ func TestAnEditHashesAndShipsLittle(t *testing.T) {
 	}
 }
 
+func TestHashOfNewFileIsCachedOnlyAfterItSettles(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		size   int64
+		ahead  time.Duration
+		cached int
+	}{{"small", 1 << 20, 0, 0}, {"large", 1 << 30, 0, 1}, {"from the future", 1 << 40, time.Minute, 0}} {
+		hashes := newHashCache(t.TempDir(), "file")
+		s := stamp{size: c.size, modified: hashes.began.Add(c.ahead).UnixNano() | 1}
+		_, err := hashes.ofFile(s, func() (string, error) {
+			if c.cached > 0 && time.Now().Before(s.settlesAt()) {
+				t.Errorf("%s: read while a write could keep its stamp", c.name)
+			}
+			return "sum", nil
+		})
+		if err != nil || hashes.computed != c.cached {
+			t.Errorf("%s: %d hashes cached, want %d: %v", c.name, hashes.computed, c.cached, err)
+		}
+	}
+}
+
 func TestEntropyignoreOutranksGit(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, map[string]string{".entropyignore": "*.key\n!data/**\n!wanted/\n.*ignore\n", ".gitignore": ".*\n!.git*\n!*/\n",
