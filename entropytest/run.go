@@ -56,9 +56,13 @@ func (r *run) execute(ctx context.Context) (err error) {
 		defer time.AfterFunc(limit, func() { r.attempt.Term(entropy.ReasonTimeout) }).Stop()
 	}
 	c := entropy.Completion{JobID: r.JobID, AssignmentID: r.AssignmentID, StartedAt: time.Now().UTC()}
-	r.attempt.Call(&c, func(ctx context.Context) (any, error) {
-		return jobfunc.Call(ctx, w.handlers[r.Spec.Handler], current)
-	}, r.Stderr)
+	var call sync.WaitGroup
+	call.Go(func() { // the handler may end its goroutine, as t.Fatal does
+		r.attempt.Call(&c, func(ctx context.Context) (any, error) {
+			return jobfunc.Call(ctx, w.handlers[r.Spec.Handler], current)
+		}, r.Stderr)
+	})
+	call.Wait()
 	r.attempt.End(&c, &r.Spec)
 	err = errors.Join(r.stageArtifacts(ctx, &c), r.uploadLog(ctx, "stdout", &r.stdout), r.uploadLog(ctx, "stderr", &r.stderr))
 	if err != nil {

@@ -200,6 +200,7 @@ func (r *handlerRun) main() {
 	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
 		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(),
 		maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
+	defer r.finish(run, &x, began) // also if the handler calls runtime.Goexit
 	if r.item.Broken != "" {
 		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.item.Broken)
 		if r.item.Stopped != "" {
@@ -209,13 +210,17 @@ func (r *handlerRun) main() {
 		do := r.h.conf.Handlers[a.Spec.Handler]
 		r.Call(&x.Completion, func(ctx context.Context) (any, error) { return do(ctx, run) }, run.Stderr)
 	}
-	r.End(&x.Completion, &a.Spec)
-	r.describe(run, &x)
+}
+
+// finish completes the run's exit record and queues it for the spool.
+func (r *handlerRun) finish(run *Run, x *spool.Exit, began time.Time) {
+	r.End(&x.Completion, &r.item.Assignment.Spec)
+	r.describe(run, x)
 	ended := time.Now()
 	x.Completion.FinishedAt = ended.UTC()
 	x.Completion.Usage = &entropy.Usage{Wall: entropy.Duration(ended.Sub(began))}
-	joblog.Seal(&x, run.dir, r.item.MaxLog, r.item.SpoolsOutput)
-	r.h.ended.put(x)
+	joblog.Seal(x, run.dir, r.item.MaxLog, r.item.SpoolsOutput)
+	r.h.ended.put(*x)
 }
 
 // describe completes the exit with the output and the files that the handler left.

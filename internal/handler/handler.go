@@ -45,25 +45,23 @@ func (a *Attempt) Term(reason entropy.Reason) {
 
 // Call runs the handler, unless the attempt was already stopped, and records its result or
 // error in c. The stack trace of a panic goes to the writer that stderr returns.
+// If the handler calls [runtime.Goexit], Call records a failure and does not return.
 func (a *Attempt) Call(c *entropy.Completion, do func(context.Context) (any, error), stderr func() io.Writer) {
 	if a.ctx.Err() != nil {
 		return
 	}
 	var result []byte
 	err := errors.New("the handler did not return: it called runtime.Goexit, as t.Fatal does")
-	var wg sync.WaitGroup
-	wg.Go(func() { // in its own goroutine, so that Goexit does not end the caller
-		defer func() {
-			if p := recover(); p != nil {
-				err = fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p)
-				_, _ = fmt.Fprintf(stderr(), "panic: %v\n\n%s", p, debug.Stack()) // never fails
-			}
-		}()
-		result, err = encode(do(a.ctx))
-	})
-	wg.Wait()
-	if err != nil {
-		fail(c, err)
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p)
+			_, _ = fmt.Fprintf(stderr(), "panic: %v\n\n%s", p, debug.Stack()) // never fails
+		}
+		if err != nil {
+			fail(c, err)
+		}
+	}()
+	if result, err = encode(do(a.ctx)); err != nil {
 		return
 	}
 	c.Outcome, c.Result = entropy.OutcomeSucceeded, result
