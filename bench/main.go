@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -56,6 +55,8 @@ func main() {
 		switch os.Args[1] {
 		case "supervisor":
 			os.Exit(fabric.SupervisorMain(os.Args[2:]))
+		case roundRole:
+			os.Exit(playRound(os.Args[2], os.Args[3]))
 		case workerRole:
 			os.Exit(playWorker(os.Args[2], os.Args[3], os.Args[4]))
 		}
@@ -111,7 +112,7 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 				if !strings.Contains(e.name, only) {
 					continue
 				}
-				r, err := play(ctx, e.make(), c.jobs)
+				r, err := playInChild(ctx, e.name, c.jobs)
 				if ctx.Err() != nil {
 					return context.Cause(ctx)
 				}
@@ -131,29 +132,4 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 	}
 	//nolint:gosec // a document
 	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "..", "images", "peers.svg"), []byte(plot(all, done)), 0o644))
-}
-
-func play(ctx context.Context, p peer, n int) (r round, err error) {
-	dir, err := os.MkdirTemp("", "bench")
-	if err != nil {
-		return r, err
-	}
-	defer os.RemoveAll(dir) //nolint:errcheck // a directory for one round
-	defer p.stop()
-	if err := p.start(ctx, dir); err != nil {
-		return r, err
-	}
-	if err := errors.Join(p.run(ctx, min(n, 500)), p.settle(ctx)); err != nil { // until it is warm
-		return r, err
-	}
-	busy, begin := processorTime(), time.Now()
-	if err := p.run(ctx, n); err != nil {
-		return r, err
-	}
-	r.rate = float64(n) / time.Since(begin).Seconds()
-	if err := p.settle(ctx); err != nil {
-		return r, err
-	}
-	r.all = (processorTime() - busy).Seconds() * 1e6 / float64(n)
-	return r, nil
 }
