@@ -66,12 +66,15 @@ func (e *Event) Step() string {
 // latency_ms, duration_ms or latency_sec. Negative ones, of clocks that disagree,
 // count as 0.
 func (e *Event) Latency() (d time.Duration, stated bool) {
+	if !namesTime(e.Attrs) {
+		return 0, false
+	}
 	var attrs struct {
 		LatencyMS  *float64 `json:"latency_ms"`
 		DurationMS *float64 `json:"duration_ms"`
 		LatencySec *float64 `json:"latency_sec"`
 	}
-	if !namesTime(e.Attrs) || json.Unmarshal(e.Attrs, &attrs) != nil {
+	if json.Unmarshal(e.Attrs, &attrs) != nil {
 		return 0, false
 	}
 	switch {

@@ -116,7 +116,7 @@ func (s *Spool) compact() error {
 		// Which of the two files a power cut would leave is now unknown.
 		s.fail(fmt.Errorf("fsync spool directory: %w", err))
 	}
-	s.f.Close()
+	go s.f.Close() // freeing its blocks takes milliseconds, for which no job should wait
 	s.f, s.size, s.durable, s.reserved = f, int64(len(b)), s.written, 0
 	return nil
 }

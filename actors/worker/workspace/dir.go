@@ -67,7 +67,10 @@ func OpenRoot(state string) (*Root, error) {
 }
 
 // emptyInputs is the input directory of every assignment without inputs.
-func (r *Root) emptyInputs() string { return filepath.Join(filepath.Dir(r.path), "no-inputs") }
+func (r *Root) emptyInputs() string {
+	parent, _ := filepath.Split(r.path)
+	return parent + "no-inputs"
+}
 
 // Make makes the workspace of an assignment.
 func (r *Root) Make(id entropy.AssignmentID) (Dir, error) {
@@ -105,7 +108,7 @@ func (r *Root) Dir(id entropy.AssignmentID) Dir {
 			return Dir{path: old, empty: r.emptyInputs()}
 		}
 	}
-	return Dir{path: filepath.Join(r.path, string(id)), empty: r.emptyInputs(), shared: r.shared != ""}
+	return Dir{path: r.path + "/" + string(id), empty: r.emptyInputs(), shared: r.shared != ""}
 }
 
 // Sweep removes the workspaces of assignments that keep does not want.

@@ -50,9 +50,13 @@ func Stored(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
 // IDByte reports whether an identifier may contain c, or start with it if first is set.
 func IDByte(c byte, first bool) bool {
-	switch {
-	case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
-		return true
-	}
-	return !first && strings.IndexByte("._-", c) >= 0
+	return alphanumeric[c] || !first && (c == '.' || c == '_' || c == '-')
 }
+
+// alphanumeric is a table because comparisons are mispredicted on random identifiers.
+var alphanumeric = func() (is [256]bool) {
+	for c := range is {
+		is[c] = 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	}
+	return is
+}()
