@@ -174,7 +174,7 @@ func (c *Client) Server() string { return c.base().String() }
 
 // SetServer points the client at another address of its control plane, as it may
 // have moved. What must be proved stays as it was: the pin and the cluster's ID
-// are those of [ClientConfig]. Calls under way go on where they are, but for those
+// are those of [ClientConfig]. Calls under way go on where they are, but for a worker's and those
 // that let the server wait: from an address that is gone they would hear nothing
 // until their time is up. They end as if the connection had broken.
 func (c *Client) SetServer(server string) error {

@@ -158,12 +158,18 @@ func (c *Client) credential(q call) string {
 func (c *Client) send(req *http.Request) (resp *http.Response, sent bool, err error) {
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	ctx := httptrace.WithClientTrace(req.Context(), trace)
+	if strings.Contains(req.URL.Path, "/v1/worker/") { // a worker repeats its calls, so none waits at a server that was left
+		var leave context.CancelCauseFunc
+		ctx, leave = context.WithCancelCause(ctx) // it ends with the request's, after the body was read
+		defer context.AfterFunc(c.at.Load().stay, func() { leave(errMoved) })()
+	}
 	c.sendEpoch(req)
 	for tries := 1; ; tries++ {
 		if err := c.sign.sign(req); err != nil {
 			return nil, connected.Load(), err
 		}
-		resp, err = c.http.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+		resp, err = c.http.Do(req.WithContext(ctx))
 		if err != nil {
 			return nil, connected.Load(), err
 		}

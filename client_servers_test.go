@@ -147,3 +147,21 @@ func TestHeartbeatReportsWhetherTheStandbyIsReached(t *testing.T) {
 		})
 	}
 }
+
+func TestResultDoesNotWaitAtAServerThatWasLeft(t *testing.T) {
+	arrived, over := make(chan struct{}), make(chan struct{})
+	dead := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { close(arrived); <-over }))
+	defer dead.Close()
+	defer close(over)
+	next := httptest.NewServer(http.NotFoundHandler())
+	defer next.Close()
+	c, err := entropy.NewClient(entropy.ClientConfig{Server: dead.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { <-arrived; _ = c.SetServer(next.URL) }()
+	_, err = c.Complete(t.Context(), entropy.CompleteRequest{Items: make([]entropy.Completion, 1)})
+	if entropy.ErrorCode(err) != entropy.CodeUnknown || !strings.Contains(err.Error(), "moved") {
+		t.Errorf("the call ended with %v", err)
+	}
+}
