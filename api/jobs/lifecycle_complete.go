@@ -116,6 +116,9 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 	case j.CancelRequested: // also a success: whoever canceled it was told that it ends canceled
 		a.Reason = ReasonCancel
 		return accepted(one(JobCanceled, now, a))
+	case c.exited() && j.mustRerun(c.AssignmentID):
+		a.Reason, a.Message = ReasonPreempt, j.attempt(c.AssignmentID).Message
+		return accepted(one(JobPreempted, now, a))
 	case c.Outcome == OutcomeSucceeded && !j.ActorRecord().Stale:
 		return accepted(one(JobSucceeded, now, c.success(a)))
 	case c.Outcome == OutcomeStopped:
@@ -144,6 +147,11 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 		return accepted(one(JobAttemptFailed, now, a))
 	}
 	return accepted(one(JobFailed, now, a))
+}
+
+// exited reports whether the program ended by itself or at its time limit.
+func (c *Complete) exited() bool {
+	return c.Outcome == OutcomeSucceeded || c.Reason == ReasonExit || c.Reason == ReasonTimeout
 }
 
 // leavesAttempt reports whether the job may be tried again after this failure.
@@ -181,6 +189,8 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 	a := c.attrs()
 	a.Late = true
 	switch {
+	case c.exited() && j.mustRerun(c.AssignmentID): // it is queued already
+		return c.evidence(VerdictAccepted, now)
 	case c.Outcome == OutcomeSucceeded:
 		return accepted(one(JobSucceeded, now, c.success(a)))
 	case c.Outcome == OutcomeStopped || c.Reason == ReasonWorkerError:

@@ -78,8 +78,12 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: "its lease expired after the cancel request"}), nil
 	}
 	if j.PreemptRequested {
+		message := "its lease expired after the preemption request"
+		if t := j.attempt(c.AssignmentID); t.requeuedByUser() { // the request stands if the attempt returns
+			message = t.Message
+		}
 		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID,
-			Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease expired after the preemption request"}), nil
+			Reason: ReasonPreempt, Cause: c.Cause, Message: message}), nil
 	}
 	return c.lose(j, now), nil
 }
@@ -225,6 +229,10 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	d := one(JobReattached, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Incarnation: c.Incarnation, TTL: core.Duration(c.TTL)})
 	d.Verdict, d.Stop = VerdictReattached, j.wantsStop(now)
+	if t.requeuedByUser() {
+		d.Events = append(d.Events, JobEvent{JobPreemptRequested, now, JobAttrs{AssignmentID: c.AssignmentID, Cause: CauseRequeue, Message: requeueMessage}})
+		d.Stop = cmp.Or(d.Stop, ReasonPreempt)
+	}
 	return d, nil
 }
 

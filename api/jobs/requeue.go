@@ -51,3 +51,11 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 
 // requeued reports whether [Requeue] stopped the attempt.
 func (t *Attempt) requeued() bool { return strings.HasPrefix(t.Message, "stopped because ") }
+
+// mustRerun reports whether a user has requeued an attempt of a batch job. As under Slurm, the job
+// then runs again even if the attempt ends before its worker hears of that.
+func (j *Job) mustRerun(id core.AssignmentID) bool {
+	return j.Spec.Batch != nil && j.attempt(id).requeuedByUser()
+}
+
+func (t *Attempt) requeuedByUser() bool { return t.Message == "stopped "+requeueMessage }

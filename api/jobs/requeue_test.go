@@ -34,3 +34,24 @@ func TestRequeueIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestRequeueOutlastsASilentWorker(t *testing.T) {
+	for _, c := range []struct{ expires, returns bool }{{false, false}, {true, false}, {true, true}} {
+		p := newPatient(t, JobSpec{})
+		p.Spec.Batch = new(Batch)
+		id := p.start()
+		p.must(Requeue{})
+		if c.expires {
+			p.must(EndLease{AssignmentID: id, Cause: CauseWorkerLost})
+		}
+		if c.returns {
+			if p.must(Reattach{AssignmentID: id, WorkerID: "w"}); p.wantsStop(p.now) != ReasonPreempt {
+				t.Error("the attempt that has returned is not stopped")
+			}
+		}
+		p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeSucceeded}})
+		if p.State != Pending {
+			t.Errorf("%+v: the job is %s", c, p.State)
+		}
+	}
+}
