@@ -20,13 +20,22 @@ echo "task $SLURM_PROCID on $SLURMD_NODENAME has [$CUDA_VISIBLE_DEVICES] in $PWD
 env; echo complaint >&2
 if [ -t 0 ]; then echo terminal; else cat; fi
 [ -n "$INSIDE" ] || entropy job $ENTROPY_JOB_ID -o json | tr -d ' \n'
+[ -z "$EACH" ] || { echo; echo reached $(srun printenv SLURMD_NODENAME | sort); }
+exit ${STATUS:-0}
 `
+
+// optionTasks are the other commands that srun runs.
+var optionTasks = map[string]string{
+	"straggle": `[ $SLURM_PROCID = 1 ] && exec sleep 600`,
+	"prompt":   `printf 'prompt '; timeout 60 sh -c 'until test -s o.txt; do sleep 0.1; done' && echo was shown`,
+	"beside":   `[ $SLURM_PROCID != 0 ] || { env -u SLURM_STEP_ID timeout $1 srun -n1 true; echo second step: $?; }`,
+}
 
 // optionPlaces are the places where an option can be written. Each has a script that uses $OPTION
 // there, beside $OTHERS, which may end with a command for srun.
 var optionPlaces = []struct{ name, command, script string }{
-	{"sbatch", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\nprobe\n' | sbatch -W $OPTION $OTHERS`},
-	{"script", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\n#SBATCH %s\nprobe\n' "$OPTION" | sbatch -W $OTHERS`},
+	{"sbatch", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\n#SBATCH %s\nprobe\n' "$EARLIER" | sbatch $WAIT $OPTION $OTHERS`},
+	{"script", "sbatch", `printf '#!/bin/sh\n#PBS -N pbs\n#SBATCH %s\n#SBATCH %s\nprobe\n' "$EARLIER" "$OPTION" | sbatch $WAIT $OTHERS`},
 	{"srun", "srun", `srun $OPTION $OTHERS probe`},
 	{"step", "srun", `INSIDE=1 sbatch -W ${JOB:--n 4 --gres=gpu:2} --wrap 'srun $OPTION $OTHERS probe'`},
 }
@@ -38,7 +47,9 @@ func TestEverySlurmOption(t *testing.T) {
 	t.Parallel()
 	reference, c := startSlurm(t), startEntropy(t, false)
 	c.install("bin/probe", []byte(optionProbe))
-	c.install("bin/straggle", []byte("#!/bin/sh\n[ $SLURM_PROCID = 1 ] && exec sleep 600\n"))
+	for name, script := range optionTasks {
+		c.install("bin/"+name, []byte("#!/bin/sh\n"+script+"\n"))
+	}
 	for _, place := range optionPlaces {
 		listed, _ := reference.shell(place.command + " --=").CombinedOutput() // an empty name is an abbreviation of all
 		names := regexp.MustCompile(`'--(\w[\w-]*)'`).FindAllStringSubmatch(string(listed), -1)
@@ -54,11 +65,11 @@ func TestEverySlurmOption(t *testing.T) {
 					t.Fatal("the option is unknown")
 				}
 				p := proofOf(place.name, m[1], o)
-				if out := c.tryOption(place.script, p.option, p.others); !p.shows.MatchString(out) {
-					t.Errorf("%s %s does not show %s:\n%s", p.option, p.others, p.shows, out)
+				if out := c.tryOption(place.script, p.option, p.others); p.shows.MatchString(out) == p.hides || p.hides && !strings.Contains(out, "task 0") {
+					t.Errorf("%s %s fails its proof, %s:\n%s", p.option, p.others, p.shows, out)
 				}
-				if p.differs && p.shows.MatchString(c.tryOption(place.script, "", p.others)) {
-					t.Errorf("%s also shows without the option, so it proves nothing", p.shows)
+				if p.differs && p.shows.MatchString(c.tryOption(place.script, "", p.others)) != p.hides {
+					t.Errorf("%s has the same result without the option, so it proves nothing", p.shows)
 				}
 			})
 		}
@@ -70,6 +81,7 @@ type optionProof struct {
 	option, others string
 	shows          *regexp.Regexp
 	differs        bool // it must not show that without the option
+	hides          bool // the reverse: it must show that only without the option
 }
 
 // proofOf returns the first proof that is listed for an option in a place, or else one that expects a message.
@@ -83,7 +95,8 @@ func proofOf(place, name string, o slurm.Option) optionProof {
 		option, others, _ := strings.Cut(f[1], " ")
 		if strings.Contains(places, place) && strings.HasPrefix(option+"=", "--"+name+"=") {
 			pattern, only := strings.CutPrefix(f[2], "only ")
-			return optionProof{option, others, regexp.MustCompile("(?m)" + pattern), !only}
+			pattern, hides := strings.CutPrefix(pattern, "not ")
+			return optionProof{option, others, regexp.MustCompile("(?m)" + pattern), !only, hides}
 		}
 	}
 	p := optionProof{option: "--" + name, others: "--test-only"}
@@ -97,10 +110,12 @@ func proofOf(place, name string, o slurm.Option) optionProof {
 // tryOption runs the script of a place in a new directory, and returns its messages and files.
 func (c *cluster) tryOption(script, option, others string) string {
 	others, job, _ := strings.Cut(others, "in ")
+	others, earlier, _ := strings.Cut(others, "after ")
 	out, _ := c.shell(fmt.Sprintf(`cd $(mktemp -d -p work); mkdir sub; echo old >old.txt
 		echo n2 >sub/nodes; printf 'FROM=file\0INSIDE=1\0PATH=%%s\0' "$PATH" >sub/env
 		ulimit -Ss 4320
 		export OPTION=%q OTHERS=%q JOB=%q ENTROPY_TOKEN_FILE=$HOME/.local/state/entropy/admin.token
-		{ %s; tail -v -n +1 *.*; } 2>&1 | grep -v ^OPTION=`, option, others, job, script)).Output() // the caller checks the output
+		EARLIER=%q; [ "$OPTION" = --wait ] || WAIT=-W
+		{ %s || echo exit $?; tail -v -n +1 *.*; } 2>&1 | grep -v ^OPTION=`, option, others, job, earlier, script)).Output() // the caller checks the output
 	return string(out)
 }
