@@ -52,6 +52,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	}
 	s.explainEvacuation(j, &x)
 	s.explainLoan(j, &x)
+	s.explainBatch(j, &x)
 	if err := s.explainMembers(ctx, j, &x); err != nil {
 		return entropy.Explanation{}, err
 	}

@@ -65,8 +65,10 @@ func (s *System) AnnounceStop(ctx context.Context) {
 }
 
 // extendLeases adds the extensions of an announced stop to the answer to a heartbeat, once they are durable.
-func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, held []entropy.Held, reply *entropy.HeartbeatReply) {
-	if granted := s.extensions.Grant(w, held, s.listening.Now()); len(granted) > 0 {
+// After the restart, it asks the worker to give them up.
+func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, h *entropy.Heartbeat, reply *entropy.HeartbeatReply) {
+	reply.Extend = s.extensions.Withdraw(w, h)
+	if granted := s.extensions.Grant(w, h.Held, s.listening.Now()); len(granted) > 0 {
 		if err := s.saveLiveness(ctx, ""); err != nil {
 			s.cfg.Logger.Warn("cannot save extended leases", "worker", w, "error", err)
 			return
@@ -80,9 +82,9 @@ func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, held []en
 // cannot know whether the lost history granted any, so it assumes that.
 func (s *System) restoreExtensions(j *entropy.Job, l *Liveness) {
 	for _, m := range j.Members() {
-		s.extensions.Restore(m.AssignmentID, l.Extended[m.AssignmentID])
+		s.extensions.Restore(m.AssignmentID, m.WorkerID, l.Extended[m.AssignmentID])
 		if s.cfg.TakenOver[m.AssignmentID] {
-			s.extensions.Restore(m.AssignmentID, l.Listening+leases.Extension(j.Lease))
+			s.extensions.Restore(m.AssignmentID, m.WorkerID, l.Listening+leases.Extension(j.Lease))
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestMultiNodeLease(t *testing.T) {
 	}
 }
 
-// proves J-16, L-3: a member trusts its extension to the end, also after later heartbeats and restarts.
+// proves J-16, L-3: a member that does not give up its extension keeps it, also after later heartbeats and restarts.
 func TestExtendedLeaseIsKept(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.runningCrew()
@@ -72,6 +72,27 @@ func TestExtendedLeaseIsKept(t *testing.T) {
 		l.stay(time.Minute, n[:]...)
 		l.crash()
 		l.wantLostAfter(id, n[0], 5*time.Minute, "extended for a restart")
+	})
+}
+
+func TestExtensionEndsWhenGivenUp(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id, n := l.runningCrew()
+		giveUp := func(by *node) {
+			by.beats++
+			beat := entropy.Heartbeat{Incarnation: by.incarnation, Seq: by.beats, Held: by.held, Unextended: []entropy.AssignmentID{n[1].held[0].AssignmentID}}
+			if _, err := l.sys.Heartbeat(by.ctx, beat); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.announceStop(n[:]...)
+		giveUp(n[1]) // it may have been sent before the extension
+		l.crash()
+		giveUp(n[0]) // it is not that worker's
+		n[0].live(2 * time.Minute)
+		l.stay(10*time.Second, n[:]...)
+		giveUp(n[1])
+		l.wantLostAfter(id, n[0], time.Minute, "its lease of 1m")
 	})
 }
 

@@ -119,7 +119,9 @@ func (s *System) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.Cla
 	if err != nil {
 		return entropy.ClaimReply{}, err
 	}
-	return answer[entropy.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
+	reply, err := answer[entropy.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
+	reply.Assignments = s.withLostLocks(ctx, reply.Assignments)
+	return reply, err
 }
 
 // Heartbeat implements entropy.WorkerService.
@@ -132,7 +134,7 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
 		s.relaySaves(ctx, w, h.Evacuation.Bounded())
-		s.extendLeases(ctx, w, h.Held, &reply)
+		s.extendLeases(ctx, w, &h, &reply)
 		err = s.limitRenewal(ctx, w, &reply)
 	}
 	return reply, err

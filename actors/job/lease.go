@@ -37,7 +37,7 @@ func (a *Actor) leaseTTL(usual time.Duration) time.Duration {
 
 func (a *Actor) leaseLeft() time.Duration {
 	if id, _ := a.quietest(); a.job.Spec.Nodes != nil && a.several.of == a.assignment && id != "" {
-		return a.memberLeft(id)
+		return min(a.memberLeft(id), a.job.Lease.TTL.D()) // an extension can end early
 	}
 	return a.renewedAt + a.job.Lease.TTL.D() - a.cfg.Listening()
 }

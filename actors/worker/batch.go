@@ -50,7 +50,14 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 	switch {
 	case err == nil:
 		a.Spec.Cwd, a.Spec.Project = b.Dir.Path, nil
-	case a.Spec.Project == nil:
+	case a.Spec.Project != nil:
+	case errors.Is(err, errNoDirectory) && dirid.Deleted(&b.Dir, b.Variables[dirid.ParentsVariable]):
+		return entropy.Errorf(entropy.CodeInvalid, "the job's directory %s was deleted or renamed after the job was submitted; "+
+			"restore it and retry the job, or submit it from another directory", b.Dir.Path)
+	case b.Dir.Inode != 0 && (errors.Is(err, errNoDirectory) || errors.Is(err, errOtherDirectory)):
+		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; if it was deleted or replaced, submit the job again, "+
+			"and if the worker does not share it, use sbatch --ship", b.Dir.Path, err)
+	default:
 		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; sbatch --ship sends the directory with the job", b.Dir.Path, err)
 	}
 	return nil
@@ -105,6 +112,11 @@ func (n *Node) planCopy(a *entropy.Assignment, results *entropy.JobResults, err 
 	return jobcopy.Start.Write(n.dirOf(a).Path(), start)
 }
 
+var (
+	errNoDirectory    = errors.New("the worker does not have that directory")
+	errOtherDirectory = errors.New("the worker has another directory with that path")
+)
+
 // reach returns why a submitter's jobs cannot run in a directory, or nil. With its parents, a
 // directory that has replaced it will do.
 func (n *Node) reach(dir *entropy.Directory, parents, submitter string) error {
@@ -118,7 +130,7 @@ func (n *Node) reach(dir *entropy.Directory, parents, submitter string) error {
 		here, err := dirid.Of(dir.Path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return errors.New("the worker does not have that directory")
+			return errNoDirectory
 		case errors.Is(err, fs.ErrPermission):
 			return errors.New("the job's account on the worker cannot enter that directory (see --run-as)")
 		case err != nil:
@@ -126,7 +138,7 @@ func (n *Node) reach(dir *entropy.Directory, parents, submitter string) error {
 		case dir.Inode == 0: // the user has chosen it
 			return nil
 		case !dirid.Same(dir, &here) && !dirid.Replaces(&here, dir, parents):
-			return errors.New("the worker has another directory with that path")
+			return errOtherDirectory
 		}
 		if err := as.Access(dir.Path, unix.W_OK|unix.X_OK); err != nil {
 			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see --run-as)", err)

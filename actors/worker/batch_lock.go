@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // checkUnlocked returns an error if another copy of a batch job still runs in its directory. An ACK would
@@ -22,7 +23,7 @@ func (n *Node) checkUnlocked(ctx context.Context, a *entropy.Assignment) error {
 	ctx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	if holder := lock.Holder(ctx); holder != "" {
-		return entropy.Errorf(entropy.CodeUnavailable, "%s still runs in the job's directory; wait for it to end, or reconnect that worker", holder)
+		return entropy.Errorf(entropy.CodeUnavailable, "%s", holder+slurm.LockWait)
 	}
 	a.AckTimeout -= entropy.Duration(min(time.Since(began), budget))
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -52,6 +53,10 @@ func (n *Node) describe() entropy.Registration {
 	delete(labels, entropy.LabelBatch) // likewise
 	if n.batches() {
 		labels[entropy.LabelBatch] = "yes"
+	}
+	delete(labels, slurm.LabelLocks) // likewise
+	if n.supervisorHello().Locks {
+		labels[slurm.LabelLocks] = "yes"
 	}
 	delete(labels, labelSupervisor) // likewise
 	if outdated {

@@ -252,6 +252,12 @@ func (r *remote) renew(ctx context.Context, ids []entropy.AssignmentID, trust ti
 	return c.Renew(ctx, ids, trust)
 }
 
+// shorten reports whether the supervisor has confirmed that it trusts a lease no longer than until trust.
+func (r *remote) shorten(ctx context.Context, id entropy.AssignmentID, trust time.Duration) bool {
+	c, err := r.connected(ctx)
+	return err == nil && c.Shorten(ctx, id, trust)
+}
+
 func (r *remote) held(ctx context.Context) ([]entropy.Held, error) {
 	c, err := r.connected(ctx)
 	if err != nil {

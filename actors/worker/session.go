@@ -121,6 +121,8 @@ type session struct {
 
 	recalls    recalls
 	unanswered *entropy.ClaimRequest // the claim that was given up, if any
+
+	unextended []entropy.AssignmentID // for the next heartbeat; only its goroutine uses it
 }
 
 // sessions registers again and again until life ends, or the fabric refuses the
@@ -372,6 +374,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	}
 	sent := boottime.Now()
 	beat := entropy.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}
+	beat.Unextended, s.unextended = s.unextended, nil
 	if s.reg.Evacuations {
 		beat.Evacuation, beat.Warnings = s.n.evac.current(), s.n.triggers.warned()
 	}
@@ -415,6 +418,11 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, reply *entropy
 		for _, ex := range s.n.executors() {
 			if err := ex.renew(ctx, ids, trust); err != nil {
 				s.n.log.Error("cannot pass a lease renewal to the executor", slog.Any("error", err))
+			}
+		}
+		for _, id := range ids {
+			if length, ok := reply.Extend[id]; ok && length == 0 && s.n.exec != nil && s.n.exec.shorten(ctx, id, trust) {
+				s.unextended = append(s.unextended, id)
 			}
 		}
 	}

@@ -20,7 +20,7 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 		return true
 	}
 	if !s.n.toldOutdated.Load() {
-		return !s.gainSignals(ctx)
+		return !s.gainFeatures(ctx)
 	}
 	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: " +
 		"their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
@@ -33,16 +33,16 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	return false
 }
 
-// gainSignals replaces a supervisor that cannot send signals once the worker is idle, and
-// reports whether it did. Until then that supervisor gets all jobs that need no signals. It is
+// gainFeatures replaces a supervisor of an earlier release once the worker is idle, and
+// reports whether it did. Until then that supervisor gets all jobs that its labels allow. It is
 // called between two claims, so no assignment is about to start.
-func (s *session) gainSignals(ctx context.Context) bool {
+func (s *session) gainFeatures(ctx context.Context) bool {
 	r := s.n.exec
-	if s.n.slots.used() > 0 || r.signals() {
+	if s.n.slots.used() > 0 || s.n.supervisorHello().Locks {
 		return false
 	}
 	c, err := r.connected(ctx)
-	if err != nil || !c.Hello().Signals && c.Shutdown(ctx) != nil {
+	if err != nil || !c.Hello().Locks && c.Shutdown(ctx) != nil {
 		return false
 	}
 	if _, err := r.connected(ctx); err != nil {

@@ -130,7 +130,7 @@ type Assignment struct {
 	Attempt      int               `json:"attempt"`
 	Number       uint64            `json:"number,omitempty"`     // the job's; only of a job with Batch
 	Restarts     int               `json:"restarts,omitempty"`   // earlier attempts that started; likewise
-	AfterLoss    bool              `json:"after_loss,omitempty"` // the last of those was lost, and may still run
+	LostLocks    []string          `json:"lost_locks,omitempty"` // the directory locks of lost attempts that a batch job must wait for
 	TTL          core.Duration     `json:"ttl"`                  // of the lease
 	AckTimeout   core.Duration     `json:"ack_timeout"`          // ACK within this, or it is released
 	Grant        Grant             `json:"grant,omitzero"`       // zero: it starts after its ACK
@@ -304,6 +304,8 @@ type Heartbeat struct {
 	Authority uint64 `json:"authority,omitempty"`
 	// Clock is the worker's, if Registered.Clocks. No lease goes by it.
 	Clock *ClockReading `json:"clock,omitempty"`
+	// Unextended lists the leases whose extensions the worker gave up after the previous heartbeat.
+	Unextended []core.AssignmentID `json:"unextended,omitempty"`
 	// Evacuation and Warnings are sent if Registered.Evacuations.
 	Evacuation *Evacuation `json:"evacuation,omitempty"`
 	Warnings   []string    `json:"warnings,omitempty"`
@@ -331,6 +333,7 @@ type HeartbeatReply struct {
 	Deduct core.Duration `json:"deduct,omitempty"`
 
 	// Extend is how much longer than its TTL each of these leases lasts, because the control plane is about to stop.
+	// 0 asks the worker to give up an earlier extension, and to confirm that in Heartbeat.Unextended.
 	Extend map[core.AssignmentID]core.Duration `json:"extend,omitempty"`
 
 	// Witness is set for the worker that is the witness of a pair of control planes.

@@ -107,19 +107,19 @@ func (s *JobSpec) validateBatch(bad plain.Report) {
 	}
 }
 
-// restarts returns how many attempts may have started and have ended. Attempts that are no longer on record count,
-// unless they came after the last start.
-func (j *Job) restarts() int {
-	n := 0
+// EndedRuns returns how many attempts may have started and have ended, and the last of them.
+// Attempts that are no longer on record count, unless they came after the last start.
+func (j *Job) EndedRuns() (n int, last *Attempt) {
 	for i := range j.Attempts {
-		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" || t.lostGrant() {
-			n++
+		t := &j.Attempts[i]
+		if t.StartedAt != nil && t.End != "" || t.lostGrant() {
+			n, last = n+1, t
 		}
-		if t := &j.Attempts[i]; t.AssignmentID == j.LastAcked {
+		if t.AssignmentID == j.LastAcked {
 			n += t.Number - 1 - i
 		}
 	}
-	return n
+	return n, last
 }
 
 // BatchService prepares the submission of a job with [Batch]. A Client and the control plane
@@ -144,20 +144,11 @@ type DirectoryProbe struct {
 type DirectoryReport struct {
 	Workers   []DirectoryAccess `json:"workers"`              // those that answered in time, by ID
 	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
+	Outdated  []core.WorkerID   `json:"outdated,omitempty"`   // those that would run the job as an earlier release does
 }
 
 // DirectoryAccess is one worker's answer to a [DirectoryProbe].
 type DirectoryAccess struct {
 	Worker  core.WorkerID `json:"worker"`
 	Problem string        `json:"problem,omitempty"` // why the job cannot run in the directory there; "" if it can
-}
-
-// mayStillRun reports whether the last attempt that may have started has ended without a report from its worker.
-func (j *Job) mayStillRun() bool {
-	for i := len(j.Attempts) - 1; i >= 0; i-- {
-		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" || t.lostGrant() {
-			return t.Usage == nil
-		}
-	}
-	return false
 }

@@ -20,7 +20,7 @@ func (s *JobSpec) shipped() bool { return s.Batch != nil && s.Project != nil }
 // runs again depends on itself, so that workers of every release ask for its files.
 func (j *Job) assignedDependencies() []Dependency {
 	asks := slices.ContainsFunc(j.Spec.After, func(d Dependency) bool { return strings.HasPrefix(d.Into, resultsPrefix) })
-	if asks || !j.Spec.shipped() || j.restarts() == 0 && j.Spec.RetryOf == "" {
+	if runs, _ := j.EndedRuns(); asks || !j.Spec.shipped() || runs == 0 && j.Spec.RetryOf == "" {
 		return j.Spec.After
 	}
 	return append(slices.Clip(j.Spec.After), Dependency{Job: j.ID, On: OnEnd, Into: ownResults})

@@ -359,7 +359,8 @@ func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.AckTimeout()), Grant: j.Lease.Grant,
 		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
 	if j.Spec.Batch != nil {
-		a.Number, a.Restarts, a.AfterLoss = j.Number, j.restarts(), j.mayStillRun()
+		a.Number = j.Number
+		a.Restarts, _ = j.EndedRuns()
 		a.Spec.After = j.assignedDependencies()
 	}
 	if members := j.Members(); len(members) > 0 {

@@ -1,7 +1,8 @@
 // Package leases extends the leases of multi-node jobs across an orderly stop of the control plane.
 //
 // An extension counts as a renewal in the future. A worker may rely on it from the moment it is told,
-// so it is saved first, and is never withdrawn. All times are listening times.
+// so it is saved first, and ends early only when the worker confirms that it has given it up.
+// All times are listening times.
 package leases
 
 import (
@@ -20,7 +21,8 @@ func Extension(l *entropy.Lease) time.Duration { return min(5*l.TTL.D(), 5*time.
 type Extensions struct {
 	mu      sync.Mutex
 	renewed map[entropy.AssignmentID]time.Duration
-	offers  map[entropy.AssignmentID]offer
+	holders map[entropy.AssignmentID]entropy.WorkerID // of the restored extensions
+	offers  map[entropy.AssignmentID]offer            // nil until a stop is announced
 }
 
 type offer struct {
@@ -28,10 +30,17 @@ type offer struct {
 	length time.Duration
 }
 
-// Restore notes that a member's lease counts as renewed at a time.
-func (e *Extensions) Restore(id entropy.AssignmentID, at time.Duration) {
+// Restore notes that a member's lease counts as renewed at a time, unless that is 0.
+func (e *Extensions) Restore(id entropy.AssignmentID, w entropy.WorkerID, at time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if at == 0 {
+		return
+	}
+	if e.holders == nil {
+		e.holders = make(map[entropy.AssignmentID]entropy.WorkerID)
+	}
+	e.holders[id] = w
 	e.renew(id, at)
 }
 
@@ -88,6 +97,29 @@ func (e *Extensions) Grant(w entropy.WorkerID, held []entropy.Held, now time.Dur
 		}
 	}
 	return granted
+}
+
+// Withdraw ends the extensions that a worker has given up, and returns a length of 0 for those that it
+// still has. Once a stop is announced it does nothing, because a heartbeat may be older than a new extension.
+func (e *Extensions) Withdraw(w entropy.WorkerID, h *entropy.Heartbeat) map[entropy.AssignmentID]entropy.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.offers != nil || len(e.holders) == 0 {
+		return nil
+	}
+	for _, id := range h.Unextended {
+		if e.holders[id] == w {
+			delete(e.renewed, id)
+			delete(e.holders, id)
+		}
+	}
+	rest := make(map[entropy.AssignmentID]entropy.Duration)
+	for _, held := range h.Held {
+		if e.holders[held.AssignmentID] == w {
+			rest[held.AssignmentID] = 0
+		}
+	}
+	return rest
 }
 
 // Told closes the offers to a worker.

@@ -86,6 +86,18 @@ func (w *Watch) Renew(id entropy.AssignmentID, trust time.Duration) {
 	}
 }
 
+// Shorten ends the trust of a run no later than at trust. It reports false for an unknown run.
+func (w *Watch) Shorten(id entropy.AssignmentID, trust time.Duration) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := w.runs[id]
+	if r != nil {
+		r.Trust = min(r.Trust, trust)
+		w.arm(r)
+	}
+	return r != nil
+}
+
 // SetTimeout moves the time at which a run times out; 0 means never.
 func (w *Watch) SetTimeout(id entropy.AssignmentID, at time.Duration) {
 	w.mu.Lock()

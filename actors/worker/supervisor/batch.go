@@ -287,7 +287,7 @@ func (r *run) watchBatch() {
 			return
 		case <-tick.C:
 		}
-		if !warned && boottime.Now()-time.Duration(r.paused.Load()) >= warnAt {
+		if !warned && boottime.Now()-r.pauses.total() >= warnAt {
 			name, _ := entropy.ParseSignal(spec.Batch.Signal) // the spec is valid
 			warned = r.deliver(unix.SignalNum(name), Signal{Steps: !spec.Batch.SignalShell})
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"sync"
 	"time"
 
@@ -24,35 +23,67 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 	if lock == nil {
 		return func() {}, nil
 	}
+	noteUnlocked := func(err error) {
+		c.Notes = append(c.Notes, cut("it ran without a lock against a second copy in its directory: "+err.Error()))
+	}
 	if interrupted, err := r.acquire(lock, log); interrupted {
 		return func() {}, err
 	} else if err != nil { // a job may run in a directory that it cannot write to
-		return func() {
-			c.Notes = append(c.Notes, cut("it ran without a lock against a second copy in its directory: "+err.Error()))
-		}, nil
+		if len(a.LostLocks) > 0 {
+			fmt.Fprintf(log, "[entropy: warning: cannot check whether a lost attempt still runs in this directory: %v]\n", err)
+		}
+		return func() { noteUnlocked(err) }, nil
 	}
 	ctx, release := context.WithCancel(context.Background())
-	var holder sync.WaitGroup
-	waited := r.paused.Load()
-	holder.Go(func() { lock.Hold(ctx, r.leaseInDoubt, func() { r.suspend(ctx) }) })
+	held, waited := make(chan error), r.pauses.total()
+	go func() { held <- lock.Hold(ctx, r.leaseInDoubt, func(why string) { r.suspend(ctx, why) }) }()
 	return func() {
 		release()
-		holder.Wait()
-		if d := time.Duration(r.paused.Load() - waited); d > 0 {
+		if err := <-held; err != nil {
+			noteUnlocked(err)
+		}
+		if d := r.pauses.total() - waited; d > 0 {
 			c.Notes = append(c.Notes, fmt.Sprintf("it was suspended for %s, while its worker could not tell whether it had been replaced", d.Round(time.Second)))
 		}
 	}, nil
 }
 
+// stopwatch adds up periods on the boot clock. It is safe for concurrent use.
+type stopwatch struct {
+	mu         sync.Mutex
+	running    bool
+	sum, since time.Duration
+}
+
+func (s *stopwatch) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.since = true, boottime.Now()
+}
+
+func (s *stopwatch) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.sum = false, s.sum+boottime.Now()-s.since
+}
+
+func (s *stopwatch) total() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running {
+		return s.sum + boottime.Now() - s.since
+	}
+	return s.sum
+}
+
 // pauseTimeout stops the clock of the run timeout and of --signal, until resume is called.
 func (r *run) pauseTimeout() (resume func()) {
-	a, since := &r.item.Assignment, boottime.Now()
-	before := time.Duration(r.paused.Swap(math.MaxInt64))
+	a := &r.item.Assignment
+	r.pauses.start()
 	r.e.watch.SetTimeout(a.AssignmentID, 0)
 	return func() {
-		paused := before + boottime.Now() - since
-		if r.paused.Store(int64(paused)); a.Spec.RunTimeout > 0 {
-			r.e.watch.SetTimeout(a.AssignmentID, r.began+paused+a.Spec.RunTimeout.D())
+		if r.pauses.stop(); a.Spec.RunTimeout > 0 {
+			r.e.watch.SetTimeout(a.AssignmentID, r.began+r.pauses.total()+a.Spec.RunTimeout.D())
 		}
 	}
 }
@@ -65,9 +96,11 @@ func (r *run) leaseInDoubt() bool {
 // suspend stops the run's processes until its lease has been renewed twice: the first heartbeat after
 // an absence may be answered before the order to stop. At such an order it kills them, because a
 // handler of SIGTERM would write to the successor's files.
-func (r *run) suspend(ctx context.Context) {
-	r.e.log.Warn("a job may have been replaced, and is suspended until the control plane confirms it", "job_id", r.item.Assignment.JobID)
+func (r *run) suspend(ctx context.Context, why string) {
+	r.e.log.Warn("a job may have been replaced, and is suspended until the control plane confirms it", "job_id", r.item.Assignment.JobID, "why", why)
 	defer r.pauseTimeout()()
+	r.signalAll(unix.SIGSTOP)
+	r.announce("is suspended until that worker reaches the control plane; it may have been replaced, because " + why)
 	halted := r.halted
 	for last, renewals := r.renewed.Load(), 0; renewals < 2; {
 		r.signalAll(unix.SIGSTOP) // each time, for a process that was just being created
@@ -85,7 +118,31 @@ func (r *run) suspend(ctx context.Context) {
 			last, renewals = at, renewals+1
 		}
 	}
+	r.announce("continues")
 	r.signalAll(unix.SIGCONT)
+}
+
+// announce adds a line about the attempt to the job's output while its script runs.
+func (r *run) announce(what string) {
+	r.mu.Lock()
+	running := r.tree != nil && !r.ended
+	r.mu.Unlock()
+	if running {
+		r.batch.files.say(fmt.Sprintf("entropy: attempt %d on worker %s %s\n", r.item.Assignment.Attempt, r.item.Worker, what))
+	}
+}
+
+// tether lets a batch job in a shared directory die with the supervisor, which answers for its lock.
+// Call release when its processes are gone.
+func (r *run) tether(c *entropy.Completion) (release func()) {
+	if r.batch == nil || r.inCopy() {
+		return func() {}
+	}
+	release, err := killGroupAtExit(r.tree.leader)
+	if err != nil {
+		return func() { c.Notes = append(c.Notes, cut("it could have outlived its supervisor: "+err.Error())) }
+	}
+	return release
 }
 
 func (r *run) signalAll(signal unix.Signal) {

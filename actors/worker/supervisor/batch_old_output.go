@@ -3,8 +3,6 @@ package supervisor
 import (
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -17,16 +15,12 @@ func (r *run) keepOldOutput(pattern string, log io.Writer) error {
 	if a.Restarts > 0 || a.Spec.Batch.Append || !slurm.NamesOneJob(pattern, a.Spec.Array != nil) {
 		return nil
 	}
-	if info, err := os.Lstat(name); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
-		return nil //nolint:nilerr // opening the file reports it
+	note, err := slurm.KeepOld(name)
+	if err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "%v", err)
 	}
-	kept := name
-	for err := error(nil); err == nil; _, err = os.Lstat(kept) {
-		kept += slurm.OldSuffix
+	if note != "" {
+		fmt.Fprintf(log, "[entropy: %s]\n", note)
 	}
-	if err := os.Rename(name, kept); err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "the job's output would overwrite that of an earlier job of the same number: %v", err)
-	}
-	fmt.Fprintf(log, "[entropy: %s was from an earlier job of the same number, and is now %s]\n", filepath.Base(name), filepath.Base(kept))
 	return nil
 }

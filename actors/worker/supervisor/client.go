@@ -182,6 +182,13 @@ func (c *Client) Renew(ctx context.Context, ids []entropy.AssignmentID, trust ti
 	return c.call(ctx, opRenew, renewBody{ids, trust}, nil)
 }
 
+// Shorten moves the end of trust of a run back, and reports whether the supervisor has confirmed
+// that. One of an earlier release does not.
+func (c *Client) Shorten(ctx context.Context, id entropy.AssignmentID, trust time.Duration) bool {
+	var done bool
+	return c.call(ctx, opShorten, shortenBody{id, trust}, &done) == nil && done
+}
+
 // Held returns what the supervisor holds; see [Engine.Held]. A supervisor that
 // does not answer within ctx is wedged.
 func (c *Client) Held(ctx context.Context) ([]entropy.Held, error) {

@@ -76,3 +76,5 @@ func environOf(pid int) []byte {
 }
 
 func userOf(int) int { return -1 }
+
+func killGroupAtExit(int) (release func(), err error) { return func() {}, nil }

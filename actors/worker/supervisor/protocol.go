@@ -25,6 +25,7 @@ const (
 	opHello     = "hello"
 	opStart     = "start"
 	opGrants    = "grants"
+	opShorten   = "shorten"
 	opStop      = "stop"
 	opSignal    = "signal"
 	opProcesses = "processes"
@@ -72,6 +73,7 @@ type Hello struct {
 	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch
 
 	Copies bool `json:"copies,omitempty"` // it restores and saves the state of a shipped directory
+	Locks  bool `json:"locks,omitempty"`  // it locks the shared directories of batch jobs
 
 	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
 	// pointers so that Hello stays comparable.
@@ -103,6 +105,11 @@ type stopBody struct {
 type renewBody struct {
 	IDs   []entropy.AssignmentID `json:"ids"`
 	Trust time.Duration          `json:"trust"`
+}
+
+type shortenBody struct {
+	ID    entropy.AssignmentID `json:"id"`
+	Trust time.Duration        `json:"trust"`
 }
 
 type heldBody struct {

@@ -35,7 +35,7 @@ type run struct {
 
 	began   time.Duration // on the boot clock
 	renewed atomic.Int64  // when its lease last was, likewise; 0: not yet
-	paused  atomic.Int64  // how long it was kept from running; see pauseTimeout
+	pauses  stopwatch     // how long it was kept from running; see pauseTimeout
 
 	shared string // a name that the working directories of all members have; "" for none
 
@@ -239,7 +239,9 @@ func (r *run) execute(x *spool.Exit) error {
 		err = r.patiently(func() error { return r.spawn(b) })
 	}
 	if err == nil {
+		release := r.tether(&x.Completion)
 		err = r.wait(&x.Completion)
+		release()
 	}
 	r.console.settle()
 	r.endBatch(&x.Completion)

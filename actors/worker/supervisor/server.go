@@ -151,7 +151,7 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 	switch op {
 	case opHello:
 		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true,
-			Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Batch: true, Copies: true, Processes: true,
+			Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Batch: true, Copies: true, Locks: true, Processes: true,
 			Ends: true, Grants: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
@@ -171,6 +171,8 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 		return decode(body, func(b attachBody) (any, error) { return s.engine.processes(b.AssignmentID), nil })
 	case opRenew:
 		return decode(body, func(b renewBody) (any, error) { s.engine.Renew(b.IDs, b.Trust); return nil, nil })
+	case opShorten:
+		return decode(body, func(b shortenBody) (any, error) { return s.engine.watch.Shorten(b.ID, b.Trust), nil })
 	case opHeld:
 		return decode(body, func(b heldBody) (any, error) { return s.held(ctx, b) })
 	case opExits:

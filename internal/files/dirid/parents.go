@@ -31,12 +31,29 @@ func Parents(d *entropy.Directory) string {
 func Replaces(here, old *entropy.Directory, oldParents string) bool {
 	ours, theirs := parents(here), strings.Fields(oldParents)
 	for i := range min(len(ours), len(theirs)) {
-		p := *old
-		if _, err := fmt.Sscanf(theirs[i], parentFormat, &p.Inode, &p.Born); err == nil && Same(&p, &ours[i]) {
+		if isParent(&ours[i], *old, theirs[i]) {
 			return true
 		}
 	}
 	return false
+}
+
+// Deleted reports whether old, which this host does not have, was below a directory that it has.
+func Deleted(old *entropy.Directory, oldParents string) bool {
+	dir := old.Path
+	for word := range strings.FieldsSeq(oldParents) {
+		dir = path.Dir(dir)
+		if here, err := Of(dir); err == nil && isParent(&here, *old, word) {
+			return true
+		}
+	}
+	return false
+}
+
+// isParent reports whether here is the parent of old that a word of [Parents] identifies.
+func isParent(here *entropy.Directory, old entropy.Directory, word string) bool {
+	_, err := fmt.Sscanf(word, parentFormat, &old.Inode, &old.Born)
+	return err == nil && Same(&old, here)
 }
 
 // parents returns the directories above d in its file system, the nearest first. It omits those

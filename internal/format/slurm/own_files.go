@@ -1,9 +1,11 @@
 package slurm
 
-import "strings"
-
-// LockPrefix starts the name of the lock file that a job holds in a shared directory.
-const LockPrefix = ".entropy-lock-"
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
 
 // OldSuffix is added to the name of an output file that an earlier job of the same number has left.
 const OldSuffix = ".old"
@@ -15,4 +17,21 @@ func NamesOneJob(pattern string, array bool) bool {
 		has[m[2]] = true
 	}
 	return !strings.Contains(pattern, `\`) && (has["j"] || has["J"] || has["A"] && (has["a"] || !array))
+}
+
+// KeepOld renames an output file of an earlier job, and returns a note about that, or "" if there is nothing to keep.
+func KeepOld(name string) (note string, err error) {
+	if info, err := os.Lstat(name); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return "", nil //nolint:nilerr // opening the file reports it
+	}
+	kept := name
+	for ; err == nil; _, err = os.Lstat(kept) {
+		kept += OldSuffix
+	}
+	if err := os.Rename(name, kept); os.IsNotExist(err) { // another step was faster
+		return "", nil
+	} else if err != nil {
+		return "", fmt.Errorf("the job's output would overwrite that of an earlier job of the same number: %w", err)
+	}
+	return fmt.Sprintf("%s was from an earlier job of the same number, and is now %s", filepath.Base(name), filepath.Base(kept)), nil
 }

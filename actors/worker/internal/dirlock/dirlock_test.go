@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +17,7 @@ import (
 // inAttempts runs f in virtual time, with the locks of two attempts. The first has acquired its own.
 func inAttempts(t *testing.T, f func(t *testing.T, first, second *Lock)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := entropy.Assignment{JobID: "j", Number: 7, AfterLoss: true, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
+		a := entropy.Assignment{JobID: "j", Number: 7, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}
 		next := func() *Lock {
 			a.Attempt++
 			l := For(&a, "w", runas.Account{})
@@ -46,7 +46,7 @@ func holdFor(l *Lock, d time.Duration) <-chan bool {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), d)
 		defer cancel()
-		l.Hold(ctx, func() bool { return true }, cancel)
+		l.Hold(ctx, func() bool { return true }, func(string) { cancel() })
 		kept <- errors.Is(ctx.Err(), context.DeadlineExceeded)
 	}()
 	return kept
@@ -55,7 +55,7 @@ func holdFor(l *Lock, d time.Duration) <-chan bool {
 func TestLiveHolderKeepsItsLock(t *testing.T) {
 	inAttempts(t, func(t *testing.T, first, second *Lock) {
 		kept := holdFor(first, time.Minute)
-		if err := first.remove(); err != nil { // as git clean does
+		if err := first.remove(first.path); err != nil { // as git clean does
 			t.Fatal(err)
 		}
 		if got := second.Holder(t.Context()); got != "attempt 1 of job 7 on worker w" {
@@ -85,10 +85,13 @@ func TestDeadHolderLosesItsLock(t *testing.T) {
 func TestHolderReturnsFromAnOutage(t *testing.T) {
 	for _, doubt := range []bool{false, true} {
 		inAttempts(t, func(t *testing.T, first, _ *Lock) {
+			if err := first.ask(); err != nil {
+				t.Fatal(err)
+			}
 			first.touch = func() error { <-time.After(time.Minute); return nil }
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			first.Hold(ctx, func() bool { return doubt }, cancel)
+			first.Hold(ctx, func() bool { return doubt }, func(string) { cancel() })
 			if suspended := errors.Is(ctx.Err(), context.Canceled); suspended != doubt {
 				t.Errorf("in doubt %t, suspended %t", doubt, suspended)
 			}
@@ -128,23 +131,41 @@ func TestSuccessorsSeeTheLock(t *testing.T) {
 	}
 }
 
-func TestLockShowsOnceTheLeaseIsInDoubt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		l := For(&entropy.Assignment{JobID: "j", Spec: entropy.JobSpec{Cwd: dir, Batch: &entropy.Batch{}}}, "w", runas.Account{})
-		if took := acquire(t, l); took > 0 {
-			t.Errorf("the first attempt waited for %s", took)
-		}
-		var doubt atomic.Bool
-		ctx, cancel := context.WithCancel(t.Context())
-		defer func() { cancel(); synctest.Wait() }()
-		go l.Hold(ctx, doubt.Load, nil)
-		for i, want := range []bool{false, true, true} {
-			doubt.Store(i == 1)
-			<-time.After(3 * touchInterval)
-			if list, err := os.ReadDir(dir); err != nil || len(list) > 0 != want {
-				t.Errorf("step %d: the directory has %v, %v", i, list, err)
+// An outage of the control plane must not fail a job's tar.
+func TestHolderWritesOnlyWhenAsked(t *testing.T) {
+	for _, always := range []bool{false, true} {
+		inAttempts(t, func(t *testing.T, first, _ *Lock) {
+			dir := filepath.Join(first.path, "../..")
+			if first.always = always; !always {
+				_ = first.remove(first.path)
 			}
+			before, _ := first.read()
+			kept := holdFor(first, 2*time.Minute)
+			<-time.After(time.Minute)
+			list, _ := os.ReadDir(dir)
+			if after, _ := first.read(); after != before || len(list) > 0 != always {
+				t.Errorf("the lock changed from %v to %v, in %v", before, after, list)
+			}
+			next := For(&entropy.Assignment{JobID: "next", LostLocks: []string{"dead", "j"}, Spec: entropy.JobSpec{Cwd: dir, Batch: new(entropy.Batch)}}, "w", runas.Account{})
+			if took := acquire(t, next); took < time.Minute || !<-kept {
+				t.Errorf("the next job started after %s", took)
+			}
+			if list, _ := os.ReadDir(dir); len(list) > 0 {
+				t.Errorf("%v is left", list)
+			}
+		})
+	}
+}
+
+func TestHolderThatCannotAnswerIsSuspended(t *testing.T) {
+	inAttempts(t, func(t *testing.T, first, second *Lock) {
+		first.touch = func() error { return syscall.ENOSPC }
+		ctx, cancel := context.WithTimeout(t.Context(), staleAfter)
+		defer func() { cancel(); synctest.Wait() }()
+		go second.Holder(ctx)
+		err := first.Hold(ctx, func() bool { return true }, func(string) { cancel() })
+		if !errors.Is(err, syscall.ENOSPC) || !errors.Is(ctx.Err(), context.Canceled) {
+			t.Errorf("Hold returned %v after %v", err, ctx.Err())
 		}
 	})
 }

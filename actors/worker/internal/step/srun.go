@@ -151,7 +151,7 @@ type end struct {
 
 // runTasks starts the tasks, passes signals on to them, and waits for all.
 func (j *Job) runTasks(o slurm.Options, tasks []*task, limit limits) (int, error) {
-	streams := newStreams(o)
+	streams := newStreams(j, o)
 	defer streams.close()
 	for _, t := range tasks {
 		if err := streams.connect(t, len(tasks)); err != nil {

@@ -16,6 +16,7 @@ import (
 
 // streams connects the tasks of a step with files, or with srun's own input and output.
 type streams struct {
+	job     *Job
 	options slurm.Options
 	files   map[string]*os.File // open output files, by name
 	others  []*os.File          // to be closed
@@ -23,8 +24,8 @@ type streams struct {
 	mu      sync.Mutex          // held while a task's lines are written
 }
 
-func newStreams(o slurm.Options) *streams {
-	return &streams{options: o, files: map[string]*os.File{}}
+func newStreams(j *Job, o slurm.Options) *streams {
+	return &streams{job: j, options: o, files: map[string]*os.File{}}
 }
 
 func (s *streams) close() {
@@ -120,6 +121,9 @@ func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*o
 	}
 	if !strings.HasPrefix(strings.ToLower(mode), "a") {
 		flags |= os.O_TRUNC
+		if err := s.job.keepOldOutput(pattern, name); err != nil {
+			return nil, err
+		}
 	}
 	_ = os.MkdirAll(filepath.Dir(name), 0o777) // the next error says more
 	f, err := os.OpenFile(name, flags, 0o666)
@@ -127,6 +131,27 @@ func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*o
 		s.files[name], s.others = f, append(s.others, f)
 	}
 	return f, err
+}
+
+// keepOldOutput renames a file that has the job's number and is older than the job's first start.
+func (j *Job) keepOldOutput(pattern, name string) error {
+	info, err := os.Lstat(name)
+	if err != nil || os.Getenv("SLURM_RESTART_COUNT") != "" || !slurm.NamesOneJob(pattern, os.Getenv("SLURM_ARRAY_TASK_ID") != "") {
+		return nil //nolint:nilerr // opening the file reports it
+	}
+	if start, err := os.Stat(j.Bin()); err != nil || info.ModTime().After(start.ModTime()) {
+		return err
+	}
+	for _, link := range slurm.OutputLinks(j.Dir) { // they look old if the file server's clock is behind
+		if own, err := os.Stat(link); err == nil && os.SameFile(own, info) {
+			return nil
+		}
+	}
+	note, err := slurm.KeepOld(name)
+	if note != "" {
+		warnf("%s", note)
+	}
+	return err
 }
 
 // input returns a task's standard input: srun's own, which several tasks get a copy of, or a file.

@@ -84,7 +84,17 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 			return p.array(ctx, j)
 		}
 	}
+	if err == nil {
+		noteFailedStart(ctx, a, service, id)
+	}
 	return err
+}
+
+// noteFailedStart says why a job has no output if it failed before it started.
+func noteFailedStart(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) {
+	if j, err := service.Job(ctx, id); err == nil && j.State == entropy.Failed && j.LastAcked == "" && j.Message != "" {
+		a.Notef("job %s failed before it started: %s", cli.JobRef(j), cli.Printable(j.Message))
+	}
 }
 
 // uncutLogs is a service whose logs end with an error where output is missing.

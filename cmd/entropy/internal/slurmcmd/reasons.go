@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // reasonWords are Slurm's reasons for the codes of the scheduler's explanations.
@@ -38,6 +39,8 @@ func (s *session) reason(ctx context.Context, r *record) string {
 		return "JobHeldUser"
 	case r.Blocked:
 		return "Dependency"
+	case slurm.IsLockWait(r.Message):
+		return "Cleaning"
 	case r.State == entropy.Scheduled, r.State == entropy.Retrying:
 		return "BeginTime"
 	case r.State == entropy.Lost:

@@ -2,6 +2,7 @@ package slurmcmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"path"
@@ -301,13 +302,17 @@ func (r *record) exitCode() string {
 	return fmt.Sprintf("%d:%d", code, signal)
 }
 
-// restarts counts the earlier runs. Lists have only one attempt, and the others count as runs.
-func (r *record) restarts() int {
-	n := r.Attempt - len(r.Attempts)
-	for i := range r.Attempts {
-		if t := &r.Attempts[i]; (t.StartedAt != nil || t.End == entropy.EndLost) && t != r.run {
-			n++
+// restarts counts the earlier runs, as SLURM_RESTART_COUNT does.
+func (s *session) restarts(ctx context.Context, r *record) int {
+	j := r.Job
+	if j.Attempt > len(j.Attempts) { // a list has only one attempt
+		if whole, err := s.service.Job(ctx, j.ID); err == nil {
+			j = whole
 		}
+	}
+	n, last := j.EndedRuns()
+	if last != nil && r.run != nil && last.Number == r.run.Number {
+		n--
 	}
 	return n
 }

@@ -230,7 +230,7 @@ func (o *sacct) load(ctx context.Context, s *session) (records []*record, err er
 
 // runs returns a job's record, after those of its earlier runs if they are wanted.
 func (o *sacct) runs(ctx context.Context, s *session, r *record) (runs []*record, err error) {
-	if !o.duplicates || r.folded || r.restarts() == 0 {
+	if !o.duplicates || r.folded || r.Attempt == 0 || r.Attempt == 1 && r.run != nil {
 		return []*record{r}, nil
 	}
 	j, err := s.service.Job(ctx, r.ID)

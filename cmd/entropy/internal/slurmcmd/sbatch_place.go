@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // maxUnasked is the largest directory that is shipped without --ship, in bytes. People run sbatch
@@ -44,6 +45,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 		return err
 	}
 	b.applyPolicy(report)
+	b.warnOfOutdated(report.Outdated)
 	var others []entropy.DirectoryAccess
 	for _, w := range report.Workers {
 		if w.Problem != "" {
@@ -145,6 +147,16 @@ func (b *batchJob) applyPolicy(report entropy.DirectoryReport) {
 	spec := &b.sub.Spec
 	if report.NoRequeue && !b.script.Options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
 		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(submit.NoRequeueTimeout))
+	}
+}
+
+func (b *batchJob) warnOfOutdated(workers []entropy.WorkerID) {
+	var names []string
+	for _, w := range workers {
+		names = append(names, string(w))
+	}
+	if names != nil {
+		b.a.Notef("warning: %s", slurm.OutdatedWarning(cli.Printable(slurm.CompressHosts(names))))
 	}
 }
 

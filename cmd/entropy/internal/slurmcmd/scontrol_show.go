@@ -137,7 +137,7 @@ func (s *session) jobLines(ctx context.Context, r *record) []string {
 		fmt.Sprintf("UserId=%s(%s) GroupId=%s(%s)", r.user(), login.uid, login.group, login.gid),
 		fmt.Sprintf("Priority=%d Nice=%d Account=%s QOS=(null)", r.priority(), -r.Priority(), r.TenantName()),
 		fmt.Sprintf("JobState=%s Reason=%s Dependency=%s", r.state.name, s.reason(ctx, r), s.dependency(ctx, r)),
-		fmt.Sprintf("Requeue=%s Restarts=%d BatchFlag=1 Reboot=0 ExitCode=%s", r.requeue(), r.restarts(), r.exitCode()),
+		fmt.Sprintf("Requeue=%s Restarts=%d BatchFlag=1 Reboot=0 ExitCode=%s", r.requeue(), s.restarts(ctx, r), r.exitCode()),
 		fmt.Sprintf("RunTime=%s TimeLimit=%s TimeMin=N/A", longDuration(r.elapsed(s.Now())), r.limit(longDuration)),
 		fmt.Sprintf("SubmitTime=%s EligibleTime=%s", stamp(r.CreatedAt, ""), stamp(r.eligible(), "Unknown")),
 		fmt.Sprintf("StartTime=%s EndTime=%s Deadline=%s", stamp(r.expectedStart(), "Unknown"),
@@ -159,6 +159,7 @@ func (s *session) jobLines(ctx context.Context, r *record) []string {
 		"Features="+orNull(r.features()),
 		"Command="+orNull(r.batch().Script),
 		"WorkDir="+r.workDir())
+	addIf(r.run == nil && r.Attempt > 0 && r.Message != "", "SystemComment="+r.Message)
 	addIf(r.batch().Comment != "", "Comment="+r.batch().Comment)
 	lines = append(lines, "StdErr="+r.stderr(), "StdIn=/dev/null", "StdOut="+r.stdout())
 	addIf(r.held(entropy.ResourceGPU) > 0, "TresPerNode="+r.gres())

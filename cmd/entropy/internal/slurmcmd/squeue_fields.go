@@ -52,7 +52,7 @@ func squeueFields(ctx context.Context, s *session) fields[*record] {
 		{names: "StdOut", header: "STDOUT", value: (*record).stdout},
 		{names: "StdErr", header: "STDERR", value: (*record).stderr},
 		{names: "Requeue", header: "REQUEUE", value: (*record).requeue},
-		{names: "RestartCnt", header: "RESTART_COUNT", value: func(r *record) string { return decimal(r.restarts()) }},
+		{names: "RestartCnt", header: "RESTART_COUNT", value: func(r *record) string { return decimal(s.restarts(ctx, r)) }},
 		{names: "exit_code", header: "EXIT_CODE", value: func(r *record) string {
 			code, signal := r.exit()
 			return decimal(code<<8 | signal) // a wait status

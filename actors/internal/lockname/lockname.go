@@ -1,0 +1,65 @@
+// Package lockname names the locks that batch jobs hold in shared directories, and finds those that a job must wait for.
+package lockname
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// Of returns the name of a batch job's lock. That is its ID, except that the singletons of one
+// name share a lock, and so do the members of an array that take turns.
+func Of(id entropy.JobID, s *entropy.JobSpec) string {
+	switch {
+	case slurm.IsSingleton(s.Batch.Variables):
+		return fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
+	case s.Array != nil && s.Array.MaxRunning == 1:
+		return string(s.Array.Of)
+	}
+	return string(id)
+}
+
+// Lost returns the locks of the attempts that precede an assignment and may still run in its
+// directory: its job's own, and those of the jobs that it retries or depends on. The search goes
+// back to the attempts whose processes are known to have ended, because those waited for the rest.
+func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error)) (names []string) {
+	b := a.Spec.Batch
+	if b == nil || b.Copy || a.Rank > 0 || a.Restarts == 0 && a.Spec.RetryOf == "" && len(a.Spec.After) == 0 {
+		return nil
+	}
+	seen := map[entropy.JobID]bool{"": true}
+	for queue := []entropy.JobID{a.JobID}; len(queue) > 0; queue = queue[1:] {
+		id := queue[0]
+		if seen[id] {
+			continue
+		}
+		seen[id] = true
+		j, err := find(id)
+		if err != nil {
+			if entropy.ErrorCode(err) != entropy.CodeNotFound { // asking costs only time
+				names = append(names, string(id))
+			}
+			continue
+		}
+		_, last := j.EndedRuns()
+		if j.State == entropy.Succeeded || last != nil && last.Usage != nil {
+			continue
+		}
+		if last != nil && outlivesLease(&j.Spec, b.Dir.Path) {
+			names = append(names, Of(id, &j.Spec))
+		}
+		queue = append(queue, j.Spec.RetryOf)
+		for _, d := range j.Spec.After {
+			queue = append(queue, d.Job)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// outlivesLease reports whether a job can run in a directory after its lease has ended.
+func outlivesLease(s *entropy.JobSpec, dir string) bool {
+	return s.Batch != nil && !s.Batch.Copy && s.Batch.Dir.Path == dir && s.Disconnect.Worker != entropy.DisconnectStop
+}

@@ -1,0 +1,22 @@
+package slurm
+
+import "strings"
+
+// LockPrefix starts the name of the lock file that a job holds in a shared directory.
+const LockPrefix = ".entropy-lock-"
+
+// LabelLocks is the label of workers whose supervisor holds such locks.
+const LabelLocks = "entropy.locks"
+
+// OutdatedWarning says what workers without [LabelLocks] ignore.
+func OutdatedWarning(workers string) string {
+	return "an earlier release runs the jobs on " + workers + ": it ignores your umask, stack limit and GPU binding, overwrites old output files, " +
+		"and can run two copies of a job in one directory; upgrade it, and let its jobs finish"
+}
+
+// LockWait follows the lock's holder in the message with which a worker returns a job that must wait.
+// Control planes of earlier releases would refuse a new field.
+const LockWait = " still runs in the job's directory; wait for it to end, or reconnect that worker"
+
+// IsLockWait reports whether a message is such a refusal.
+func IsLockWait(message string) bool { return strings.HasSuffix(message, LockWait) }
