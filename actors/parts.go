@@ -61,7 +61,7 @@ func (s *System) newParts() (p parts) {
 	p.checkpoints = checkpoints.New(checkpoints.Config{Store: cfg.Checkpoints, Jobs: s.jobs, Operations: s.ops,
 		Disk: p.disk, Removal: &s.removal, Saved: s.releaseEvacuees, Policy: s.policy.Load, Logger: cfg.Logger})
 	p.ends = &mail.EndIndex{Jobs: cfg.Journal.Jobs, Events: s.treeJournal.JobEvents, Bell: s.bell, Open: s.trees.isOpen}
-	p.mailService = mail.New(mail.Config{Ends: p.ends, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
+	p.mailService = mail.New(mail.Config{Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Unfinished: s.trees.unfinished})
 	p.resultService = results.New(s.jobs, cfg.Store)
 	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service

@@ -201,6 +201,9 @@ func (s *System) spawn() (err error) {
 	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.newMembers, Fleet: s.registry,
 		Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, MinTTL: s.minLeaseTTL, Extended: s.extensions.RenewedAt, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
+	if j, ok := s.cfg.Journal.(interface{ NumberJump() uint64 }); ok {
+		jobs.NumberJump = j.NumberJump()
+	}
 	s.jobs.Shards, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
 	if err != nil {
@@ -309,7 +312,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 			}
 		}
 		s.jobs.Tell(string(j.ID), revive)
-		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // it would skip the messages that reuse lost numbers
+		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // it may wait for children that were lost
 			s.jobs.Tell(string(j.ID), &job.Command{Cmd: entropy.Requeue{Restored: true,
 				Message: "because a restore or promotion may have lost its messages and children"}})
 		}

@@ -58,6 +58,9 @@ type Config struct {
 	// Events reads the events of a job with the versions from first to last.
 	Events func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 
+	// NumberJump is the last job number that a restore or promotion has skipped, or 0.
+	NumberJump uint64
+
 	// Outage returns the workers that went down recently.
 	Outage func() *entropy.Outage
 
@@ -210,6 +213,7 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 		m.Eligible, m.NobodyLeft = fleet.Eligible(&a.job.Spec), fleet.NobodyLeft(a.job, m.WorkerID) // a late one holds no lease
 		return m
 	case entropy.Wake:
+		m.MailFloor = a.mailFloor()
 		m.NoRetrySlot = a.job.State == entropy.Retrying && a.job.NeedsRetrySlot() && !a.job.WakeAt().After(a.cfg.Now()) && !a.cfg.Retries.RetrySlot(a.job)
 		m.Unsettled = !a.cfg.Settled()
 		if t := a.job.Awaited(); t != nil {

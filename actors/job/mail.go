@@ -35,7 +35,35 @@ const (
 	mailPage = 4 << 20
 	// mailPiece is how many events are read at once to rebuild the index.
 	mailPiece = 256
+	// mailJump is how many message numbers a restore skips for each job number.
+	mailJump = 1000
 )
+
+// mailFloor returns the highest message number that the job may have used in a lost history.
+func (a *Actor) mailFloor() uint64 {
+	if a.job.Number > a.cfg.NumberJump {
+		return 0
+	}
+	return a.cfg.NumberJump * mailJump
+}
+
+// surviving maps the number of a message that a restore has lost to that of the last one before it.
+func (a *Actor) surviving(number uint64) uint64 {
+	if number <= a.mailFloor() {
+		number = min(number, a.job.Mail().Last)
+	}
+	gaps := a.job.ActorRecord().Gaps
+	return gaps.Number(gaps.Count(number))
+}
+
+// nextMail returns the number of the message that follows another.
+func (a *Actor) nextMail(number uint64) uint64 { return a.job.ActorRecord().Gaps.Next(number) }
+
+// forgottenBy returns the number of the last message that is too old for the index beside a new one, or 0.
+func (a *Actor) forgottenBy(newest uint64) uint64 {
+	gaps := a.job.ActorRecord().Gaps
+	return gaps.Number(max(gaps.Count(newest), entropy.MaxMailbox) - entropy.MaxMailbox)
+}
 
 // mailIndex locates a job's newest messages among its events. It covers all that are not done.
 // It is extended backward as needed, up to entropy.MaxMailbox messages.
@@ -93,8 +121,8 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 	for i := range events {
 		x.version++
 		x.note(&events[i], x.version)
-		if m := events[i].Attrs.Mail; events[i].Type == entropy.JobMessageReceived && m.Number > entropy.MaxMailbox {
-			oldest := m.Number - entropy.MaxMailbox
+		if m := events[i].Attrs.Mail; events[i].Type == entropy.JobMessageReceived {
+			oldest := a.forgottenBy(m.Number)
 			delete(x.keys, x.messages[oldest].key)
 			delete(x.messages, oldest)
 		}
@@ -117,7 +145,7 @@ func (a *Actor) loadMail(c *es.Context, message any) error {
 		a.mail = &mailIndex{version: v, unseen: v, since: a.cfg.Now(), messages: map[uint64]mailEntry{}, keys: map[string]uint64{}}
 	}
 	var err error
-	first := a.job.Mail().Done + 1
+	first := a.nextMail(a.job.Mail().Done)
 	switch m := message.(type) {
 	case FindReply:
 		first = min(first, m.Number)
@@ -136,7 +164,7 @@ func (a *Actor) loadMail(c *es.Context, message any) error {
 // extendMail reads events from the newest backward, until the index has a message or reaches a time.
 func (a *Actor) extendMail(first uint64, since time.Time) error {
 	x, newest := a.mail, a.job.Mail().Last
-	oldest := newest - min(newest, entropy.MaxMailbox) + 1
+	oldest := a.nextMail(a.forgottenBy(newest))
 	for first = max(first, oldest); first <= newest && x.unseen > 0 && x.messages[first].version == 0 && x.since.After(since); {
 		rest := x.unseen - min(x.unseen, mailPiece)
 		events, err := a.cfg.Events(context.Background(), a.id, rest+1, x.unseen)
@@ -172,6 +200,10 @@ func (a *Actor) onMail(c *es.Context, message any) {
 		c.Reply(a.findMail(m))
 		return
 	case FindReply:
+		if a.surviving(m.Number) != m.Number {
+			c.Reply(nil, entropy.Errorf(entropy.CodeNotFound, "message %d was lost in a restore of the control plane; send it again", m.Number))
+			return
+		}
 		found := &FoundMail{Job: a.job, KeySum: a.mail.messages[m.Number].keySum}
 		if v := a.mail.messages[m.Number].reply; v != 0 {
 			found.Versions = []uint64{v}
@@ -193,11 +225,10 @@ func (a *Actor) onMail(c *es.Context, message any) {
 			c.Reply(nil, nil)
 			return
 		}
+		m.Floor = a.mailFloor()
 		cmd = m
 	case entropy.ReplyToMail:
-		entry := a.mail.messages[m.Number]
-		m.Replied = entry.rejected || entry.reply != 0 && m.Reject == ""
-		cmd = m
+		cmd = a.informReply(m)
 	case entropy.FinishMail:
 		cmd = a.informDone(m)
 	case claims.Save:
@@ -207,10 +238,18 @@ func (a *Actor) onMail(c *es.Context, message any) {
 	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, out *Outcome, err error) { c.Reply(out, err) }})
 }
 
+// informReply marks a reply that is not needed. The sender of a lost message gets an error instead.
+func (a *Actor) informReply(m entropy.ReplyToMail) entropy.ReplyToMail {
+	entry, number := a.mail.messages[m.Number], a.surviving(m.Number)
+	m.Number, m.Replied = number, number != m.Number || entry.rejected || entry.reply != 0 && m.Reject == ""
+	return m
+}
+
 // informDone adds the size of the messages that a command gives up.
 func (a *Actor) informDone(m entropy.FinishMail) entropy.FinishMail {
 	box := a.job.Mail()
-	for number := box.Done + 1; number <= min(m.Through, box.Last); number++ {
+	m.Through = a.surviving(m.Through)
+	for number := a.nextMail(box.Done); number <= min(m.Through, box.Last); number = a.nextMail(number) {
 		m.Bytes += a.mail.messages[number].bytes
 	}
 	return m
@@ -218,26 +257,22 @@ func (a *Actor) informDone(m entropy.FinishMail) entropy.FinishMail {
 
 func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 	box, found := a.job.Mail(), &FoundMail{Job: a.job}
-	record := a.job.ActorRecord()
-	after := max(box.Done, record.Through)
+	after := max(box.Done, a.job.ActorRecord().Through)
 	if m.After != nil {
-		after = *m.After
+		after = a.surviving(*m.After)
 	}
-	for after < box.Done && a.mail.messages[after+1].rejected {
-		after++
+	for after < box.Done && a.mail.messages[a.nextMail(after)].rejected {
+		after = a.nextMail(after)
 	}
 	switch {
 	case after < box.Done:
 		return nil, entropy.Errorf(entropy.CodeConflict,
 			"job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
-	case after > box.Last && a.job.PreemptRequested: // after a restore; an error could make the attempt end as a success
-	case after > box.Last && record.Restored != nil: // it keeps its position elsewhere; the messages since the restore are new to it
-		after = max(*record.Restored, box.Done)
 	case after > box.Last: // as with the checkpoint of another job: later messages would be skipped
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
 	}
 	size := int64(0)
-	for number := after + 1; number <= box.Last && len(found.Versions) < m.Limit && size < mailPage; number++ {
+	for number := a.nextMail(after); number <= box.Last && len(found.Versions) < m.Limit && size < mailPage; number = a.nextMail(number) {
 		entry := a.mail.messages[number]
 		if entry.version == 0 {
 			return nil, entropy.Errorf(entropy.CodeInternal, "message %d of job %s is missing from the journal", number, a.id)

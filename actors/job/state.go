@@ -60,9 +60,9 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 // informSave completes a save with what the indexes know.
 func (a *Actor) informSave(save claims.Save) entropy.SaveState {
 	m, box := save.SaveState, a.job.Mail()
-	m.Through = max(cmp.Or(m.Through, a.job.ActorRecord().Through), box.Done)
-	for a.mail.messages[m.Through+1].rejected { // no attempt gets it, so it must not end a sleep
-		m.Through++
+	m.Through = max(cmp.Or(a.surviving(m.Through), a.job.ActorRecord().Through), box.Done)
+	for a.mail.messages[a.nextMail(m.Through)].rejected { // no attempt gets it, so it must not end a sleep
+		m.Through = a.nextMail(m.Through)
 	}
 	m.Done = entropy.FinishMail{AssignmentID: m.AssignmentID, Through: m.Through}
 	if m.WakeAfter == nil && m.Through > 0 { // the reply to the last message may follow the save

@@ -4,52 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
-
-// ActorRecord is what an actor keeps from one attempt to the next, beside its [Mailbox].
-// A job's copy is replaced, never changed.
-type ActorRecord struct {
-	Stateful bool   `json:"stateful,omitempty"` // it has loaded or saved a state
-	Saved    uint64 `json:"saved,omitempty"`    // version of the event with its saved state; 0: none
-	Checksum uint32 `json:"checksum,omitempty"` // of that state
-	Through  uint64 `json:"through,omitempty"`  // the last message that the state covers
-	Ends     uint64 `json:"ends,omitempty"`     // Mail.Seq of the last child's end that it covers
-
-	// WakeAfter is set once the attempt has asked to sleep. A child's end with a higher Seq wakes it.
-	WakeAfter *uint64 `json:"wake_after,omitempty"`
-	Spins     int     `json:"spins,omitempty"`  // sleeps since the last progress that a waiting message ended at once
-	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
-
-	Began    uint64 `json:"began,omitempty"`    // version of the first start since its last sleep
-	Read     uint64 `json:"read,omitempty"`     // the last message that this attempt has confirmed
-	Replied  uint64 `json:"replied,omitempty"`  // the highest message with a reply
-	Handling uint64 `json:"handling,omitempty"` // after a failure: the message that this attempt got last, until it asks for more
-	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress
-	Rejected int    `json:"rejected,omitempty"` // messages that it could not handle, and no longer gets
-	Unread   int    `json:"unread,omitempty"`   // messages that it had not received when it finished
-
-	LastRejected uint64 `json:"last_rejected,omitempty"` // the number of the newest rejected message
-
-	Restored *uint64 `json:"restored,omitempty"` // Mailbox.Last after the last restore that found it running
-	Stale    bool    `json:"stale,omitempty"`    // the attempt is from before that restore
-
-	Claims    uint64 `json:"claims,omitempty"`    // version of the oldest event with a [ChildClaim] that is still open; 0: none
-	Children  int    `json:"children,omitempty"`  // children and timers that the saved state does not cover
-	Unclaimed int    `json:"unclaimed,omitempty"` // those of them that the newest attempt has not asked for
-	Abandoned int    `json:"abandoned,omitempty"` // those that were still unclaimed when it had caught up
-}
-
-// Timer is a delayed message.
-type Timer struct {
-	At      time.Time `json:"at"`
-	Version uint64    `json:"version"` // of the event with its body
-	Bytes   int64     `json:"bytes"`
-	Key     string    `json:"key,omitempty"` // see MailAttrs
-}
 
 // ActorState is a value that an actor saves, and the position in its history that the value covers.
 type ActorState struct {
@@ -86,7 +45,7 @@ type StateService interface {
 }
 
 // ActorRecord returns j.Actor, which is zero until the actor has used any of it.
-func (j *Job) ActorRecord() ActorRecord { return plain.Value(j.Actor) }
+func (j *Job) ActorRecord() actorlog.ActorRecord { return plain.Value(j.Actor) }
 
 // Sleeping reports whether j is an actor that waits, without a process, for something to happen.
 func (j *Job) Sleeping() bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
 )
@@ -159,9 +160,9 @@ type Job struct {
 	SpecHash  string     `json:"spec_hash"`         // see SpecHash
 	Principal string     `json:"principal,omitempty"`
 
-	Lineage *Lineage     `json:"lineage,omitempty"` // nil unless a job submitted it
-	Mailbox *Mailbox     `json:"mailbox,omitempty"` // nil before its first message
-	Actor   *ActorRecord `json:"actor,omitempty"`
+	Lineage *Lineage              `json:"lineage,omitempty"` // nil unless a job submitted it
+	Mailbox *Mailbox              `json:"mailbox,omitempty"` // nil before its first message
+	Actor   *actorlog.ActorRecord `json:"actor,omitempty"`
 
 	Array    *ArraySummary `json:"-"`                  // only of the job that stands for an array; see Array.Job
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
@@ -369,52 +370,52 @@ func (j *Job) attempt(id core.AssignmentID) *Attempt {
 // jobJSON is the flat form of a job in the API: every field of the contract is
 // present, null when it has no value.
 type jobJSON struct {
-	ID              core.JobID         `json:"id"`
-	Number          *uint64            `json:"number"`
-	Name            *string            `json:"name"`
-	State           State              `json:"state"`
-	Reason          *Reason            `json:"reason"`
-	Message         *string            `json:"message"`
-	Queue           string             `json:"queue"`
-	Tenant          string             `json:"tenant"`
-	Priority        int                `json:"priority"`
-	Labels          map[string]string  `json:"labels"`
-	Command         []string           `json:"command"`
-	Handler         *string            `json:"handler"`
-	Attempt         int                `json:"attempt"`
-	Failures        int                `json:"failures"`
-	Losses          int                `json:"losses"`
-	Held            bool               `json:"held"`
-	Blocked         bool               `json:"blocked"`
-	CancelRequested bool               `json:"cancel_requested"`
-	AssignmentID    *core.AssignmentID `json:"assignment_id"`
-	WorkerID        *core.WorkerID     `json:"worker_id"`
-	ExitCode        *int               `json:"exit_code"`
-	Signal          *string            `json:"signal"`
-	RetryOf         *core.JobID        `json:"retry_of"`
-	CreatedAt       time.Time          `json:"created_at"`
-	EligibleAt      *time.Time         `json:"eligible_at"`
-	StartedAt       *time.Time         `json:"started_at"`
-	FinishedAt      *time.Time         `json:"finished_at"`
-	RetryAt         *time.Time         `json:"retry_at"`
-	Version         uint64             `json:"version"`
-	Artifacts       []Artifact         `json:"artifacts"`
-	Result          json.RawMessage    `json:"result"`
-	Attempts        []Attempt          `json:"attempts"`
-	Checkpoints     []Checkpoint       `json:"checkpoints"`
-	Refused         *string            `json:"checkpoint_refused"`
-	Excluded        []core.WorkerID    `json:"excluded"`
-	Principal       *string            `json:"principal"`
-	Array           *ArraySummary      `json:"array"`
-	Progress        *Progress          `json:"progress"`
-	SaveSchedule    *SaveSchedule      `json:"save_schedule,omitempty"`
-	Expected        *Expected          `json:"expected,omitempty"`
-	FilesDeletedAt  *time.Time         `json:"files_deleted_at,omitempty"`
-	Parent          core.JobID         `json:"parent,omitempty"`
-	Ancestors       []core.JobID       `json:"ancestors,omitempty"`
-	Mailbox         *Mailbox           `json:"mailbox,omitempty"`
-	Actor           *ActorRecord       `json:"actor,omitempty"`
-	Spec            *JobSpec           `json:"spec"`
+	ID              core.JobID            `json:"id"`
+	Number          *uint64               `json:"number"`
+	Name            *string               `json:"name"`
+	State           State                 `json:"state"`
+	Reason          *Reason               `json:"reason"`
+	Message         *string               `json:"message"`
+	Queue           string                `json:"queue"`
+	Tenant          string                `json:"tenant"`
+	Priority        int                   `json:"priority"`
+	Labels          map[string]string     `json:"labels"`
+	Command         []string              `json:"command"`
+	Handler         *string               `json:"handler"`
+	Attempt         int                   `json:"attempt"`
+	Failures        int                   `json:"failures"`
+	Losses          int                   `json:"losses"`
+	Held            bool                  `json:"held"`
+	Blocked         bool                  `json:"blocked"`
+	CancelRequested bool                  `json:"cancel_requested"`
+	AssignmentID    *core.AssignmentID    `json:"assignment_id"`
+	WorkerID        *core.WorkerID        `json:"worker_id"`
+	ExitCode        *int                  `json:"exit_code"`
+	Signal          *string               `json:"signal"`
+	RetryOf         *core.JobID           `json:"retry_of"`
+	CreatedAt       time.Time             `json:"created_at"`
+	EligibleAt      *time.Time            `json:"eligible_at"`
+	StartedAt       *time.Time            `json:"started_at"`
+	FinishedAt      *time.Time            `json:"finished_at"`
+	RetryAt         *time.Time            `json:"retry_at"`
+	Version         uint64                `json:"version"`
+	Artifacts       []Artifact            `json:"artifacts"`
+	Result          json.RawMessage       `json:"result"`
+	Attempts        []Attempt             `json:"attempts"`
+	Checkpoints     []Checkpoint          `json:"checkpoints"`
+	Refused         *string               `json:"checkpoint_refused"`
+	Excluded        []core.WorkerID       `json:"excluded"`
+	Principal       *string               `json:"principal"`
+	Array           *ArraySummary         `json:"array"`
+	Progress        *Progress             `json:"progress"`
+	SaveSchedule    *SaveSchedule         `json:"save_schedule,omitempty"`
+	Expected        *Expected             `json:"expected,omitempty"`
+	FilesDeletedAt  *time.Time            `json:"files_deleted_at,omitempty"`
+	Parent          core.JobID            `json:"parent,omitempty"`
+	Ancestors       []core.JobID          `json:"ancestors,omitempty"`
+	Mailbox         *Mailbox              `json:"mailbox,omitempty"`
+	Actor           *actorlog.ActorRecord `json:"actor,omitempty"`
+	Spec            *JobSpec              `json:"spec"`
 }
 
 // MarshalJSON writes the flat object of the API, with null for what is absent.

@@ -7,38 +7,17 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// ActorAttrs is what the events of an actor carry beside [MailAttrs].
-type ActorAttrs struct {
-	Ends      uint64  `json:"ends,omitempty"`       // state_saved; see ActorRecord for the fields of the same name
-	WakeAfter *uint64 `json:"wake_after,omitempty"` // state_saved
-	Checksum  uint32  `json:"checksum,omitempty"`   // state_saved
-	Spare     bool    `json:"spare,omitempty"`      // state_saved: the claims of earlier attempts stay open
-
-	Claims    []ChildClaim `json:"claims,omitempty"` // children_claimed, as are the two counts
-	Children  int          `json:"children,omitempty"`
-	Unclaimed int          `json:"unclaimed,omitempty"`
-
-	Stateful bool    `json:"stateful,omitempty"` // messages_read
-	Handling *uint64 `json:"handling,omitempty"` // messages_read, and a rejection for failures; nil: unchanged
-	Unread   int     `json:"unread,omitempty"`   // of the job's end
-}
-
-// ChildClaim ties one request of an attempt to a child or a delayed message.
-type ChildClaim struct {
-	Request string `json:"request,omitempty"` // unique within the attempt; "": the child was refused, and is forgotten
-	Work    string `json:"work,omitempty"`    // a hash of what was asked for
-	Name    string `json:"name"`              // says how the child is found, by its key or its ID
-	Message uint64 `json:"message,omitempty"` // ActorRecord.Handling at the request
-	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
-}
+// ChildClaim is one item of [ClaimChildren].
+type ChildClaim = actorlog.ChildClaim
 
 // ClaimChildren records claims before their children are created.
 type ClaimChildren struct {
 	AssignmentID core.AssignmentID
-	ActorAttrs
+	actorlog.ActorAttrs
 }
 
 func (c ClaimChildren) decide(j *Job, now time.Time) (Decision, error) {
@@ -54,7 +33,7 @@ type SaveState struct {
 	Value        json.RawMessage // see CompactMail
 	Through      uint64
 	Done         FinishMail // the messages that it gives up
-	ActorAttrs
+	actorlog.ActorAttrs
 }
 
 func (c SaveState) decide(j *Job, now time.Time) (Decision, error) {
@@ -88,7 +67,7 @@ func (c ReadMail) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, err
 	}
 	return one(JobMessagesRead, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through},
-		Actor: &ActorAttrs{Stateful: c.State, Handling: c.Handling}}), nil
+		Actor: &actorlog.ActorAttrs{Stateful: c.State, Handling: c.Handling}}), nil
 }
 
 // spinBackoff slows down an actor that keeps going to sleep without receiving its messages.
@@ -124,7 +103,7 @@ const maxStrikes = 10
 // a stateful actor was handling it, and has answered or saved all the earlier ones.
 func (c *Complete) blamesMessage(j *Job) bool {
 	a := j.ActorRecord()
-	return a.Handling == j.handled()+1 && a.Strikes < maxStrikes &&
+	return a.Handling == a.Gaps.Next(j.handled()) && a.Strikes < maxStrikes &&
 		c.Reason == ReasonExit && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
 }
 
@@ -138,7 +117,7 @@ func (j *Job) rejectMessage(a JobAttrs, now time.Time) Decision {
 	a.RetryAt = &now
 	rejection := &MailAttrs{Number: j.Actor.Handling, Rejected: "it kept failing on this message"}
 	return Decision{Events: []JobEvent{
-		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: &ActorAttrs{Handling: &rejection.Number}}},
+		{JobMessageReplied, now, JobAttrs{AssignmentID: a.AssignmentID, Mail: rejection, Actor: &actorlog.ActorAttrs{Handling: &rejection.Number}}},
 		{JobAttemptFailed, now, a}}}
 }
 
@@ -153,8 +132,8 @@ func (j *Job) countUnread(events []JobEvent) {
 		if e.Type != JobSucceeded && j.ActorRecord().Stateful {
 			read = j.handled()
 		}
-		if n := int(j.Mail().Last-read) + len(j.ActorRecord().Timers); n > 0 {
-			e.Attrs.Actor = &ActorAttrs{Unread: n}
+		if n := j.messagesAfter(read) + len(j.ActorRecord().Timers); n > 0 {
+			e.Attrs.Actor = &actorlog.ActorAttrs{Unread: n}
 		}
 	}
 }
@@ -187,10 +166,10 @@ func (j *Job) applyActor(e *JobEvent) {
 			j.clearFailures()
 		}
 	case JobMessageDelayed, JobMessageReceived:
-		a.applyTimer(e, version)
+		applyTimer(&a, e, version)
 	case JobPreemptRequested:
 		if e.Attrs.Actor != nil { // see Requeue.Restored
-			a.Stale, a.Restored = true, new(j.Mail().Last)
+			a.Stale = true
 		}
 	case JobSucceeded, JobFailed, JobCanceled:
 		a.Unread, a.Timers = x.Unread, nil
@@ -202,7 +181,7 @@ func (j *Job) applyActor(e *JobEvent) {
 
 // applySaved follows a save. A new value clears the losses, as a checkpoint does. A new position
 // also clears the failures. An actor that always fails cannot repeat that, because it needs a new message or end.
-func (j *Job) applySaved(a *ActorRecord, x *ActorAttrs, through uint64) {
+func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, through uint64) {
 	advanced := through > max(a.Through, a.LastRejected) || x.Ends > a.Ends
 	if advanced || x.Checksum != a.Checksum {
 		j.applyRefunded("")

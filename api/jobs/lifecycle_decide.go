@@ -273,6 +273,7 @@ type Wake struct {
 	Silence time.Duration
 
 	ChildEnded uint64 // the Mail.Seq of the newest end of a child, if known
+	MailFloor  uint64 // see PutMail.Floor
 }
 
 func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
@@ -283,7 +284,7 @@ func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 	case !due(j.WakeAt()), due(j.nextTimer()) && c.Unsettled:
 		return Decision{}, nil
 	case due(j.nextTimer()):
-		return j.fireTimers(now), nil
+		return j.fireTimers(c.MailFloor, now), nil
 	}
 	if due(plain.Value(j.Spec.NotAfter)) {
 		if c.Unsettled {

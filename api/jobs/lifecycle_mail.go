@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
@@ -51,6 +52,12 @@ func (j *Job) Mail() Mailbox {
 	return *j.Mailbox
 }
 
+// messagesAfter counts the messages that follow a number.
+func (j *Job) messagesAfter(number uint64) int {
+	gaps := j.ActorRecord().Gaps
+	return int(gaps.Count(j.Mail().Last) - gaps.Count(number))
+}
+
 // CheckMailbox returns nil if j exists and has a mailbox.
 func (j *Job) CheckMailbox() error {
 	switch {
@@ -71,6 +78,7 @@ type PutMail struct {
 	KeySum    uint32    // see MailReply
 	KeySince  time.Time // no older message can have the key
 	Delay     time.Duration
+	Floor     uint64 // its number must be higher, because a restore may have lost the messages up to this one
 }
 
 func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
@@ -81,15 +89,15 @@ func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case j.State.Terminal():
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already finished (%s); the message was not stored", j.ID, j.State)
-	case box.Last-box.Done+uint64(len(j.ActorRecord().Timers)) >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
+	case j.messagesAfter(box.Done)+len(j.ActorRecord().Timers) >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
 		return Decision{}, core.Errorf(core.CodeConflict,
 			"the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must save its state or mark messages as done",
-			j.ID, box.Last-box.Done, box.Bytes, MaxMailbox, MaxMailboxBytes)
+			j.ID, j.messagesAfter(box.Done), box.Bytes, MaxMailbox, MaxMailboxBytes)
 	case c.Delay > 0:
 		return c.delay(j, now)
 	}
-	return j.awake(one(JobMessageReceived, now,
-		JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key, KeySum: c.KeySum}}), now), nil
+	m := &MailAttrs{Number: max(box.Last, c.Floor) + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key, KeySum: c.KeySum}
+	return j.awake(one(JobMessageReceived, now, JobAttrs{Principal: c.Principal, Mail: m}), now), nil
 }
 
 // ReplyToMail stores the running attempt's reply to a message.
@@ -111,7 +119,7 @@ func (c ReplyToMail) decide(j *Job, now time.Time) (Decision, error) {
 	case c.Number <= j.Mail().Done:
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is done with message %d; reply to a message before marking it as done", j.ID, c.Number)
 	}
-	return one(JobMessageReplied, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: new(ActorAttrs),
+	return one(JobMessageReplied, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: new(actorlog.ActorAttrs),
 		Mail: &MailAttrs{Number: c.Number, Bytes: int64(len(c.Body)), Body: c.Body, Rejected: plain.Cut(c.Reject)}}), nil
 }
 
@@ -153,6 +161,10 @@ func (j *Job) applyMail(e *JobEvent) {
 	box, m := j.Mail(), e.Attrs.Mail
 	switch e.Type {
 	case JobMessageReceived:
+		if next := box.Last + 1; m.Number > next {
+			j.Actor = new(j.ActorRecord())
+			j.Actor.Gaps = append(slices.Clone(j.Actor.Gaps), actorlog.Gap{First: next, Size: m.Number - next})
+		}
 		if box.Last = m.Number; m.Delayed == 0 {
 			box.Bytes, box.Stored = box.Bytes+m.Bytes, box.Stored+m.Bytes
 		}

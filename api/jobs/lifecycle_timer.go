@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
@@ -17,7 +18,7 @@ func (c *PutMail) delay(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s already has %d delayed messages, which is the limit", j.ID, maxTimers)
 	}
 	at := now.Add(c.Delay).Add(time.Millisecond).Truncate(time.Millisecond) // now was rounded down
-	return one(JobMessageDelayed, now, JobAttrs{Principal: c.Principal, RetryAt: &at, Actor: new(ActorAttrs),
+	return one(JobMessageDelayed, now, JobAttrs{Principal: c.Principal, RetryAt: &at, Actor: new(actorlog.ActorAttrs),
 		Mail: &MailAttrs{Bytes: int64(len(c.Body)), Body: c.Body, From: c.From, Key: c.Key}}), nil
 }
 
@@ -30,21 +31,21 @@ func (j *Job) nextTimer() time.Time {
 }
 
 // fireTimers puts the delayed messages that are due into the mailbox.
-func (j *Job) fireTimers(now time.Time) (d Decision) {
+func (j *Job) fireTimers(floor uint64, now time.Time) (d Decision) {
 	for i, t := range j.Actor.Timers {
 		if !t.At.After(now) {
-			m := &MailAttrs{Number: j.Mail().Last + uint64(i) + 1, Bytes: t.Bytes, Key: t.Key, Delayed: t.Version}
+			m := &MailAttrs{Number: max(j.Mail().Last, floor) + uint64(i) + 1, Bytes: t.Bytes, Key: t.Key, Delayed: t.Version}
 			d.Events = append(d.Events, JobEvent{JobMessageReceived, now, JobAttrs{Mail: m}})
 		}
 	}
 	return j.awake(d, now)
 }
 
-func (a *ActorRecord) applyTimer(e *JobEvent, version uint64) {
+func applyTimer(a *actorlog.ActorRecord, e *JobEvent, version uint64) {
 	switch m := e.Attrs.Mail; {
 	case e.Type == JobMessageDelayed:
-		a.Timers = append(slices.Clone(a.Timers), Timer{plain.Value(e.Attrs.RetryAt), version, m.Bytes, m.Key})
-		slices.SortStableFunc(a.Timers, func(x, y Timer) int { return x.At.Compare(y.At) })
+		a.Timers = append(slices.Clone(a.Timers), actorlog.Timer{At: plain.Value(e.Attrs.RetryAt), Version: version, Bytes: m.Bytes, Key: m.Key})
+		slices.SortStableFunc(a.Timers, func(x, y actorlog.Timer) int { return x.At.Compare(y.At) })
 	case m.Delayed != 0 && len(a.Timers) > 1:
 		a.Timers = a.Timers[1:]
 	case m.Delayed != 0:

@@ -86,7 +86,7 @@ type MailReply struct {
 }
 
 // CheckKey returns an error if r does not belong to the message that was sent with a key. After a
-// restore, the number of a lost message is given to another one.
+// restore, a lost job may be submitted again, and then reuses its message numbers.
 func (r MailReply) CheckKey(key string) error {
 	if r.KeySum == 0 || key == "" || r.KeySum == crc32.ChecksumIEEE([]byte(key)) {
 		return nil

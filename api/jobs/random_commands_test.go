@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
@@ -43,9 +44,9 @@ func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
 		return jobs.ReadMail{AssignmentID: id, Through: box.Last}
 	case 7, 8:
 		return jobs.SaveState{AssignmentID: id, Value: body, Through: box.Last, Done: jobs.FinishMail{AssignmentID: id},
-			ActorAttrs: jobs.ActorAttrs{WakeAfter: oneOf(r, nil, new(uint64), new(uint64))}}
+			ActorAttrs: actorlog.ActorAttrs{WakeAfter: oneOf(r, nil, new(uint64), new(uint64))}}
 	case 9:
-		return jobs.ClaimChildren{AssignmentID: id, ActorAttrs: jobs.ActorAttrs{Claims: []jobs.ChildClaim{{Request: "r", Name: "r"}}, Children: 1}}
+		return jobs.ClaimChildren{AssignmentID: id, ActorAttrs: actorlog.ActorAttrs{Claims: []jobs.ChildClaim{{Request: "r", Name: "r"}}, Children: 1}}
 	case 5, 10:
 		return jobs.PutMail{Body: body, Principal: "admin:t", Delay: time.Second}
 	case 0, 3:

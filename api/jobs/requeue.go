@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/actorlog"
 )
 
 // Requeuer restarts running jobs. A Client and the control plane implement it.
@@ -44,7 +45,7 @@ func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
 	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID,
 		Cause: CauseRequeue, Message: cmp.Or(c.Message, requeueMessage), Operation: c.Operation, Principal: c.Principal})
 	if d.Stop = ReasonPreempt; c.Restored {
-		d.Events[0].Attrs.Actor = new(ActorAttrs)
+		d.Events[0].Attrs.Actor = new(actorlog.ActorAttrs)
 	}
 	return d, nil
 }

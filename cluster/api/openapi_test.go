@@ -568,7 +568,7 @@ func sourceDocs(t *testing.T) map[string]string {
 	docs := map[string]string{}
 	client, _ := filepath.Glob("../../*.go") // fails only for a malformed pattern
 	types, _ := filepath.Glob("../../api/*/*.go")
-	for _, name := range append(client, types...) {
+	for _, name := range slices.Concat(client, types, []string{"../../api/internal/actorlog/actorlog.go", "../../api/internal/actorlog/gaps.go"}) {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}

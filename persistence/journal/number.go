@@ -94,8 +94,14 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	if written := max(saved, started, submitted); written > 0 {
 		skip += max(0, w.now()-written) * numbersPerSecond / 1000
 	}
-	return w.raiseFloor(ctx, skip)
+	if err := w.raiseFloor(ctx, skip); err != nil {
+		return err
+	}
+	return w.exec("INSERT OR REPLACE INTO meta(k, v) SELECT 'number_jump', v FROM meta WHERE k = 'number_floor'")
 }
+
+// NumberJump returns the last job number that a restore or promotion has skipped, or 0.
+func (r *Reader) NumberJump() uint64 { return r.numberJump }
 
 // addNumber queues the row of a new job or array, if it has a number.
 func (w *writer) addNumber(number uint64, entity int64) {

@@ -24,15 +24,16 @@ const readers = 4
 // methods are safe for concurrent use and return an [entropy.Error] with
 // CodeUnavailable once it is closed.
 type Reader struct {
-	path      string
-	clusterID string
-	format    int
-	epoch     uint64
-	starts    []start       // by epoch; the last is of that epoch
-	cut       atomic.Uint64 // the events up to there are gone
-	damage    atomic.Pointer[error]
-	newest    func() uint64 // nil: read it from the file
-	recent    *recent       // nil: nobody writes here
+	path       string
+	numberJump uint64
+	clusterID  string
+	format     int
+	epoch      uint64
+	starts     []start       // by epoch; the last is of that epoch
+	cut        atomic.Uint64 // the events up to there are gone
+	damage     atomic.Pointer[error]
+	newest     func() uint64 // nil: read it from the file
+	recent     *recent       // nil: nobody writes here
 
 	free   chan *conn
 	close  sync.Once
@@ -112,7 +113,9 @@ func (r *Reader) RemediesByDefault(ctx context.Context) (on bool, err error) {
 
 func (r *Reader) readMeta(ctx context.Context, c *conn) (err error) {
 	id, err1 := c.text(ctx, "SELECT v FROM meta WHERE k='cluster_id'")
-	if err := errors.Join(err1, r.readStarts(ctx, c)); err != nil {
+	jump, err2 := c.number(ctx, "SELECT CAST(v AS INTEGER) FROM meta WHERE k='number_jump'")
+	r.numberJump = uint64(jump)
+	if err := errors.Join(err1, err2, r.readStarts(ctx, c)); err != nil {
 		return err
 	}
 	if begin, err := beginning(ctx, c, id); err != nil {

@@ -36,7 +36,9 @@ func LineSize(spec *entropy.JobSpec) int64 {
 
 func resultSize(j *entropy.Job) int64 { return max(0, int64(len(j.Result))-freeRecord) }
 
-func mailSize(j *entropy.Job) int64 { return j.Mail().Stored + int64(j.Mail().Last)*messageOverhead }
+func mailSize(j *entropy.Job) int64 {
+	return j.Mail().Stored + int64(j.ActorRecord().Gaps.Count(j.Mail().Last))*messageOverhead
+}
 
 // jobOrArray returns the ID under which a job is counted.
 func jobOrArray(id entropy.JobID, spec *entropy.JobSpec) entropy.JobID {

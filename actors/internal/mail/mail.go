@@ -30,6 +30,7 @@ type Config struct {
 	Bell       *bell.Bell
 	Events     func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 	Ends       *EndIndex
+	TakenOver  map[entropy.AssignmentID]bool // see actors.Config
 	Disk       disk.Manager
 	Unfinished func(id entropy.JobID) (children, descendants int)
 }

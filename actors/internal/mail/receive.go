@@ -27,6 +27,9 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		if err != nil {
 			return page, err
 		}
+		if err := s.checkEnd(ctx, actor, *q.Ends); err != nil {
+			return page, err
+		}
 		ends = func() ([]end, error) { return s.cfg.Ends.after(ctx, actor, max(*q.Ends, actor.ActorRecord().Ends)) }
 		keys = append(keys, endsKey(q.JobID))
 	}
@@ -43,6 +46,18 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		return len(history) > 0 || j.State.Terminal() || q.WhileChildren && page.Children == 0, nil
 	}, keys...)
 	return page, err
+}
+
+// checkEnd refuses the position of a child's end that a restore has lost, because new ends may precede it.
+func (s *Service) checkEnd(ctx context.Context, actor *entropy.Job, seq uint64) error {
+	if seq == 0 || !s.outlivedRestore(actor) {
+		return nil
+	}
+	ends, err := s.cfg.Ends.after(ctx, actor, seq-1)
+	if err == nil && (len(ends) == 0 || ends[0].seq != seq) {
+		return entropy.Errorf(entropy.CodeConflict, "a restore has lost children's ends that job %s had received, and --no-retry prevents its restart", actor.ID)
+	}
+	return err
 }
 
 // deliver returns the part of a history that an attempt gets. After a failure, a stateful actor gets
@@ -93,12 +108,20 @@ func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindM
 	return found.Job, history[:min(len(history), find.Limit)], err
 }
 
+// outlivedRestore reports whether an actor's attempt continues from a history that may have been lost.
+func (s *Service) outlivedRestore(j *entropy.Job) bool {
+	return j.Spec.Retry.NoRetry && j.Lease != nil && s.cfg.TakenOver[j.Lease.AssignmentID]
+}
+
 // Ends implements entropy.StateService.
 func (s *Service) Ends(ctx context.Context, id entropy.JobID, q entropy.EndQuery) (entropy.EndPage, error) {
 	page := entropy.EndPage{IDs: []entropy.JobID{}, Next: q.After}
 	actor, err := s.actor(ctx, id)
 	if err != nil {
 		return page, err
+	}
+	if s.outlivedRestore(actor) { // the client then waits by ID
+		return page, entropy.Errorf(entropy.CodeNotFound, "job %s has lost its place among its children's ends in a restore or promotion", id)
 	}
 	if len(q.IDs) > 0 {
 		return s.cfg.Ends.among(ctx, actor, q.IDs)

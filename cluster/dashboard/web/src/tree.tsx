@@ -14,11 +14,12 @@ const shown = 20; // children of one job
 export function Tree({ j }: { j: Job }) {
   const above: string[] = j.ancestors ?? (j.parent ? [j.parent] : []), children = useChildren(j);
   if (!above.length && !children?.jobs?.length && !j.mailbox) return null;
+  const skipped = (j.actor?.gaps ?? []).reduce((sum, gap) => sum + gap.size, 0);
   const self = <li><b class="node"><Mark of={stateOf(j)} />{j.name || "this job"}</b>{children && <Children of={j} page={children} />}</li>;
   return (
     <Section title="Job tree">
       <ul class="tree">{above.reduceRight<JSX.Element>((below, id) => <li><Ancestor id={id} /><ul>{below}</ul></li>, self)}</ul>
-      {j.mailbox && <p class="soft">It has received {count(j.mailbox.last, "message")}{j.mailbox.done ? `, and is done with ${number(j.mailbox.done)}` : ""}.</p>}
+      {j.mailbox && <p class="soft">It has received {count(j.mailbox.last - skipped, "message")}{j.mailbox.done ? `, and is done through number ${number(j.mailbox.done)}` : ""}.</p>}
       {notes(j).map((note) => <p key={note}>{note}</p>)}
       {j.spec.actor && !!children?.jobs?.length && <p><a class="in-text" href={jobsPage({ ancestor: j.id })}>List all descendants</a></p>}
     </Section>
