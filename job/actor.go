@@ -95,5 +95,5 @@ func (r *Run) Done(ctx context.Context, through uint64) error {
 // Snooze returns an error that ends the attempt without spending one: the job runs again after
 // d, at most a day. A job that may not be retried fails.
 func Snooze(d time.Duration) error {
-	return &Verdict{Err: errors.New("it asked to snooze, but it cannot run again"), After: d, Snooze: true}
+	return &Verdict{Err: errors.New("it asked to run again later"), After: d, Snooze: true}
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"sync/atomic"
@@ -97,4 +98,6 @@ func RetryAfter(err error, d time.Duration) error { return handler.RetryAfter(er
 
 // Snooze returns an error that ends the attempt without spending one. The next attempt follows
 // after d, at most a day. A job that may not be retried fails.
-func Snooze(d time.Duration) error { return handler.Snooze(d) }
+func Snooze(d time.Duration) error {
+	return handler.Snooze(errors.New("it asked to run again later"), d)
+}

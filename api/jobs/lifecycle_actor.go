@@ -104,7 +104,7 @@ const maxStrikes = 10
 func (c *Complete) blamesMessage(j *Job) bool {
 	a := j.ActorRecord()
 	return a.Handling == a.Gaps.Next(j.handled()) && a.Strikes < maxStrikes &&
-		c.Reason == ReasonExit && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
+		(c.Reason == ReasonExit || c.Reason == ReasonTimeout) && !c.Permanent && j.Spec.Retry.retryable(c.ExitCode) && !c.leavesAttempt(j)
 }
 
 // handled returns the last message that the actor has answered, saved or marked as done.

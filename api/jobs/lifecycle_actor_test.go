@@ -25,7 +25,8 @@ func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
 	for _, c := range []struct {
 		stateful              bool
 		batch, rejected, read int
-	}{{true, 1, maxStrikes, maxStrikes}, {true, 2, 0, 0}, {false, 1, 0, 1}} {
+		reason                Reason
+	}{{true, 1, maxStrikes, maxStrikes, ReasonExit}, {true, 1, maxStrikes, maxStrikes, ReasonTimeout}, {true, 2, 0, 0, ReasonExit}, {false, 1, 0, 1, ReasonExit}} {
 		p := newPatient(t, JobSpec{Actor: true})
 		for !p.State.Terminal() && p.Attempt < 100 {
 			id := p.start()
@@ -36,7 +37,7 @@ func TestOnlyABrokenActorFailsOnMessages(t *testing.T) {
 				p.must(SaveState{AssignmentID: id, Through: p.Actor.LastRejected, Done: FinishMail{AssignmentID: id}})
 				p.must(ReadMail{AssignmentID: id, Handling: new(p.Actor.Read)})
 			}
-			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed}})
+			p.must(Complete{WorkerID: "w", Completion: Completion{AssignmentID: id, Outcome: OutcomeFailed, Reason: c.reason}})
 		}
 		if p.State != Failed || p.Actor.Rejected != c.rejected || p.Actor.Unread != 2*p.Attempt-c.read {
 			t.Errorf("%+v: it is %s with %+v", c, p.State, p.Actor)

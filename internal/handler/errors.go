@@ -36,9 +36,8 @@ func RetryAfter(err error, d time.Duration) error {
 	return &exitError{error: err, code: exitCode(err), after: d}
 }
 
-// Snooze returns an error that ends the attempt without spending one. Its message is shown only
+// Snooze marks an error that ends the attempt without spending one. Its message is shown only
 // if the job fails because of it.
-func Snooze(d time.Duration) error {
-	err := errors.New("it asked to snooze, but it cannot run again")
+func Snooze(err error, d time.Duration) error {
 	return &exitError{error: err, code: entropy.ExitSnooze, after: d, snooze: true}
 }

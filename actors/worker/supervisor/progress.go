@@ -47,7 +47,7 @@ func (r *run) noteSnooze(c *entropy.Completion) {
 	text := strings.TrimSpace(r.report().tail())
 	text, asked := strings.CutPrefix(text[strings.LastIndexByte(text, '\n')+1:], "snooze ")
 	if d, err := entropy.ParseDuration(strings.TrimSpace(text)); asked && err == nil {
-		c.Snooze, c.RetryAfter, c.Message = true, entropy.Duration(d), "it asked to snooze, but it cannot run again"
+		c.Snooze, c.RetryAfter, c.Message = true, entropy.Duration(d), "it asked to run again later"
 	} else if asked {
 		c.Message = fmt.Sprintf("it asked to snooze for %.40q, which is not a duration such as 10m", text)
 	}

@@ -18,7 +18,7 @@ func Call(ctx context.Context, do job.Func, r *job.Run) (any, error) {
 		case v.Permanent:
 			err = handler.Permanent(err)
 		case v.Snooze:
-			err = handler.Snooze(v.After)
+			err = handler.Snooze(err, v.After)
 		case v.After > 0:
 			err = handler.RetryAfter(err, v.After)
 		}
