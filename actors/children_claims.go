@@ -11,11 +11,12 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
+	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // childRequests returns what each submission of an actor asks for. One without a key or an ID gets an ID.
-func (s *System) childRequests(by *admission.Request, subs []admission.Submission) ([]claims.Request, error) {
+func (s *System) childRequests(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]claims.Request, error) {
 	h := claims.Hasher{Store: s.cfg.Store, Local: map[entropy.JobID]bool{}}
 	for i := range subs {
 		h.Local[subs[i].ID] = childkey.Derived(string(subs[i].ID))
@@ -30,26 +31,43 @@ func (s *System) childRequests(by *admission.Request, subs []admission.Submissio
 		if r.Name, r.Exact = claims.ID+string(sub.ID), !h.Local[sub.ID]; sub.ID == "" {
 			r.Name, r.Exact = claims.Key+sub.IdempotencyKey, !childkey.Counted(sub.IdempotencyKey, string(by.Actor().ID))
 		}
-		_, _, err := s.submissionID(&sub.Submission, by.Scope())
-		if err == nil {
+		var err error
+		if r.ID, _, err = s.submissionID(&sub.Submission, by.Scope()); err == nil {
 			r.Work, err = h.Work(&sub.Submission)
 		}
 		if err != nil {
 			return nil, cmp.Or(sub.Ticket.Err(), err)
 		}
-		shared[r.Name] = shared[r.Name] || works[r.Name] != "" && works[r.Name] != r.Work
+		shared[r.Name] = shared[r.Name] || sub.Spec.Labels[childkey.ItemLabel] != "" || works[r.Name] != "" && works[r.Name] != r.Work
+		sub.Spec.Labels = admission.WithLabel(sub.Spec.Labels, childkey.ItemLabel, "")
 		works[r.Name], sub.Spec.Labels, file = r.Work, admission.WithLabel(sub.Spec.Labels, childkey.Label, ""), append(file, r.Work)
 	}
 	whole, err := claims.Hash(file...)
-	for i := range subs {
-		if sub, r := &subs[i], &requests[i]; h.Local[sub.ID] {
+	for i := 0; i < len(subs) && err == nil; i++ {
+		switch sub, r := &subs[i], &requests[i]; {
+		case h.Local[sub.ID]:
 			r.Work += whole
-		} else if sub.ID == "" && shared[r.Name] { // one key for a batch: each item needs its own child
-			sub.IdempotencyKey = string(operation.DerivedID("item", sub.IdempotencyKey, r.Work))
-			r.Name = claims.Key + sub.IdempotencyKey
+		case childkey.Unique(sub.IdempotencyKey):
+			r.Work = claims.Unique + r.Work
+		case sub.ID == "" && shared[r.Name]:
+			err = s.nameItem(ctx, &h, sub, r)
 		}
 	}
 	return requests, err
+}
+
+// nameItem gives an item its own key in place of its batch's, unless the child with that one does the item's work.
+func (s *System) nameItem(ctx context.Context, h *claims.Hasher, sub *admission.Submission, r *claims.Request) error {
+	if j, err := s.jobs.Find(ctx, r.ID); err == nil {
+		if work, err := h.Work(&entropy.Submission{Spec: j.Spec}); err != nil || work == r.Work {
+			return err
+		}
+	} else if entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return err
+	}
+	sub.IdempotencyKey = string(operation.DerivedID("item", sub.IdempotencyKey, r.Work))
+	r.Name, r.ID = claims.Key+sub.IdempotencyKey, ""
+	return nil
 }
 
 // claimChildren gives submissions the keys and IDs of the children that earlier attempts made for them.
@@ -57,22 +75,31 @@ func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs 
 	if by.DryRun() {
 		return make([]claims.Named, len(subs)), nil
 	}
-	requests, err := s.childRequests(by, subs)
-	if err == nil && by.Actor().ActorRecord().Saved == 0 && by.Actor().Attempt > 1 {
-		err = s.markTaken(ctx, by, subs, requests)
+	requests, err := s.childRequests(ctx, by, subs)
+	claim := &claims.Claim{Requests: requests}
+	if err == nil && claims.First(by.Actor()) {
+		claim.Existing, err = s.existingChildren(ctx, by.Actor())
 	}
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.jobs.Ask(ctx, string(by.Actor().ID), &claims.Claim{Assignment: entropy.SpawnerFrom(ctx).AssignmentID, Requests: requests}).Await(ctx)
-	if err != nil {
-		return nil, err
-	}
-	names, renamed := v.([]claims.Named), map[entropy.JobID]entropy.JobID{}
+	names, err := claim.Send(ctx, s.jobs.Shards)
+	renameChildren(subs, requests, names)
+	return names, err
+}
+
+// renameChildren gives submissions, and the dependencies among them, the names that they have claimed.
+func renameChildren(subs []admission.Submission, requests []claims.Request, names []claims.Named) {
+	renamed := map[entropy.JobID]entropy.JobID{}
 	for i, n := range names {
 		id, isID := strings.CutPrefix(n.Name, claims.ID)
+		old, adopted := strings.CutPrefix(n.Name, claims.Adopted)
 		switch sub := &subs[i]; {
-		case n.Name == requests[i].Name:
+		case n.Name == requests[i].Name, old == string(requests[i].ID):
+		case adopted && sub.ID == "":
+			sub.ID, sub.IdempotencyKey = entropy.JobID(old), ""
+		case adopted:
+			renamed[sub.ID] = entropy.JobID(old)
 		case !isID:
 			sub.IdempotencyKey = strings.TrimPrefix(n.Name, claims.Key)
 		case childkey.Derived(id):
@@ -88,16 +115,30 @@ func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs 
 			sub.Spec.After[k].Job = cmp.Or(renamed[d.Job], d.Job)
 		}
 	}
-	return names, nil
 }
 
-// markTaken notes which requests name an existing child.
-func (s *System) markTaken(ctx context.Context, by *admission.Request, subs []admission.Submission, requests []claims.Request) error {
-	ids, err := s.knownChildren(ctx, by, subs, slices.Repeat([]claims.Named{{Known: true}}, len(subs)))
-	for i, id := range ids {
-		requests[i].Taken = id != ""
+// existingChildren returns claims for the children that an earlier release made, the oldest first.
+func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list []entropy.ChildClaim, _ error) {
+	h, arrays := claims.Hasher{Store: s.cfg.Store}, map[entropy.JobID]bool{}
+	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{Parent: actor.ID}) {
+		switch {
+		case err != nil:
+			return nil, err
+		case !j.DescendsFrom(actor):
+		case j.Spec.Array == nil:
+			events, err := s.treeJournal.JobEvents(ctx, j.ID, 1, 1)
+			if err != nil {
+				return nil, err
+			}
+			for i := range events {
+				list = append(list, entropy.ChildClaim{Name: claims.Adopted + string(j.ID), Work: h.StoredWork(j, events[i].IdempotencyKey)})
+			}
+		case !arrays[j.Spec.Array.Of]: // its submission is not stored, so only its key finds it
+			list, arrays[j.Spec.Array.Of] = append(list, entropy.ChildClaim{Name: claims.Adopted + string(j.Spec.Array.Of)}), true
+		}
 	}
-	return err
+	slices.Reverse(list)
+	return list, nil
 }
 
 // forgetRefused drops the new claims whose children were refused. Otherwise a later attempt would

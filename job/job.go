@@ -79,7 +79,8 @@ type request struct {
 
 // Once makes a repeated call return the job of the first: of one key there is one job. It
 // is remembered for a day after the job has ended. The same key with other work is refused,
-// except in an actor, which gets the child that has the key.
+// except in an actor, which gets the child that has the key. In an actor's [Kind.StartAll], the
+// key and the input together identify each child.
 func Once(key string) Option { return func(r *request) { r.IdempotencyKey = key } }
 
 // Keys is [Once] for [Kind.StartAll]: it has one key for each input.

@@ -245,6 +245,42 @@ func TestBatchOfAnActor(t *testing.T) {
 	}
 }
 
+func TestKeyedChildrenOfARetry(t *testing.T) {
+	echo, driver := job.Define[int, int]("echo"), job.Define[int, int]("driver", job.Actor())
+	retry := &job.Verdict{Err: errors.New("crash"), After: time.Millisecond}
+	for name, c := range map[string]struct {
+		key     job.Option
+		end     error
+		batches [][]int
+		runs    int32
+	}{
+		"a batch changes":       {job.Once("k"), retry, [][]int{{1}, {2}, {1, 2, 3}}, 3},
+		"unique":                {job.Unique(0), retry, [][]int{{1, 1}, {1, 1}, {2, 1}}, 2},
+		"unique in each period": {job.Unique(time.Second), retry, [][]int{{1}, {1}}, 1},
+		"unique after a snooze": {job.Unique(0), job.Snooze(0), [][]int{{1}, {1}}, 2},
+	} {
+		var runs atomic.Int32
+		lab := entropytest.Serve(t, echo.Handle(func(_ context.Context, n int) (int, error) { runs.Add(1); return n, nil }),
+			driver.Handle(func(ctx context.Context, _ int) (int, error) {
+				r := job.Current(ctx)
+				batch := c.batches[r.Attempt-1]
+				calls, err := echo.StartAll(ctx, r.Lab(), batch, c.key, job.With(func(s *job.Spec) { s.Retry.MaxAttempts = r.Attempt }))
+				for done := range job.Each(ctx, r.Lab(), calls) {
+					if done.Out != batch[done.Index] {
+						t.Errorf("%s: %v gives %+v", name, batch, done)
+					}
+				}
+				if r.Attempt < len(c.batches) {
+					err = c.end
+				}
+				return 0, err
+			}))
+		if _, err := driver.Run(t.Context(), lab, 0); err != nil || runs.Load() != c.runs {
+			t.Errorf("%s: %d runs, want %d: %v", name, runs.Load(), c.runs, err)
+		}
+	}
+}
+
 // A loop that receives the answer to a request inside another loop does not make that get it again.
 func TestNestedReceives(t *testing.T) {
 	pairs := job.Define[bool, []int]("pairs", job.Actor())

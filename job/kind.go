@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // Kind is a kind of work that is done by a Go function: its name in the fabric, what it
@@ -63,7 +64,7 @@ func (k Kind[In, Out]) Run(ctx context.Context, lab Lab, in In, options ...Optio
 
 // Start asks for the work and returns as soon as the fabric has it on disk.
 func (k Kind[In, Out]) Start(ctx context.Context, lab Lab, in In, options ...Option) (*Call[Out], error) {
-	calls, err := k.StartAll(ctx, lab, []In{in}, options...)
+	calls, err := k.start(ctx, lab, []In{in}, options)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +74,22 @@ func (k Kind[In, Out]) Start(ctx context.Context, lab Lab, in In, options ...Opt
 // StartAll asks for many pieces of work in few calls. The calls that it returns are in the
 // order of the inputs; one that was refused is nil, and the error says why.
 func (k Kind[In, Out]) StartAll(ctx context.Context, lab Lab, ins []In, options ...Option) ([]*Call[Out], error) {
+	if own, ok := lab.(interface{ Actor() ID }); ok && own.Actor() != "" {
+		options = append(slices.Clone(options), markItem)
+	}
+	return k.start(ctx, lab, ins, options)
+}
+
+// markItem tells the control plane that the key of [Once] names a batch, even if that has one item.
+func markItem(r *request) {
+	if r.IdempotencyKey != "" && r.keys == nil && r.unique == nil {
+		labels := map[string]string{childkey.ItemLabel: "true"}
+		maps.Copy(labels, r.Spec.Labels)
+		r.Spec.Labels = labels
+	}
+}
+
+func (k Kind[In, Out]) start(ctx context.Context, lab Lab, ins []In, options []Option) ([]*Call[Out], error) {
 	specs := make([]Spec, len(ins))
 	for i, in := range ins {
 		payload, err := json.Marshal(in)
@@ -140,7 +157,7 @@ func doneBy[Out any](j *Job) (d Done[Out]) {
 // Unique makes equal work that is asked for within one period the same job: a click that
 // came twice, or the same report from every replica of a service. Periods begin at whole
 // multiples of every, in UTC; 0 means that equal work is the same job for as long as it is
-// remembered, which is a day after its end.
+// remembered, which is a day after its end. An actor's retry gets the same child, even in a later period.
 func Unique(every time.Duration) Option {
 	return func(r *request) { r.unique = &period{every} }
 }

@@ -48,6 +48,7 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 		c.Reply(nil, err)
 		return
 	}
+	m.Replays = a.delivered != nil
 	names, cmd := a.claims.Claim(a.job, m, *cmp.Or(a.delivered, new(a.job.Mail().Last)))
 	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, _ *Outcome, err error) {
 		if err != nil {

@@ -7,35 +7,56 @@ package claims
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
 )
 
 // The prefixes of names.
 const (
-	Key   = "key:"   // the idempotency key of a child
-	ID    = "id:"    // the ID of a child
-	Timer = "timer:" // the key of a delayed message
+	Key     = "key:"     // the idempotency key of a child
+	ID      = "id:"      // the ID of a child
+	Timer   = "timer:"   // the key of a delayed message
+	Adopted = "adopted:" // the ID of a child from a release that made no claims
 )
+
+// Unique is the prefix of work that job.Unique has named. Such a name counts as the programmer's,
+// but a retry that has another one for the work gets the same child.
+const Unique = "~"
 
 // Request asks for one name.
 type Request struct {
-	Name  string // proposed by the client, and the same in a repeat of the call
-	Work  string // see [Hasher.Work]
-	Exact bool   // the programmer chose the name
-	Taken bool   // a child has the name
+	Name  string        // proposed by the client, and the same in a repeat of the call
+	Work  string        // see [Hasher.Work]
+	Exact bool          // the programmer chose the name
+	ID    entropy.JobID // of a child with that name
 }
 
 // Claim is a message to a job's actor. The answer is a [Named] for each request.
 type Claim struct {
 	Assignment entropy.AssignmentID
 	Requests   []Request
-	Refused    []string // names to forget
+	Refused    []string             // names to forget
+	Existing   []entropy.ChildClaim // the children that the actor had before its first claim
+	Replays    bool                 // the attempt is known to have asked for none of them yet
 }
+
+// Send passes the claim to the actor that makes a call.
+func (c *Claim) Send(ctx context.Context, jobs *es.Shards) ([]Named, error) {
+	caller := entropy.SpawnerFrom(ctx)
+	c.Assignment = caller.AssignmentID
+	v, err := jobs.Ask(ctx, string(caller.JobID), c).Await(ctx)
+	names, _ := v.([]Named)
+	return names, err
+}
+
+// First reports whether an actor has neither made a claim nor saved its state.
+func First(j *entropy.Job) bool { return j.ActorRecord().Claims == 0 && j.ActorRecord().Saved == 0 }
 
 // Save asks a job's actor to store its state, which closes claims.
 type Save struct {
@@ -96,6 +117,12 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
 	case e.Type == entropy.JobStarted:
 		t.newMail = 0
+	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed: // what follows is no retry, so its period counts
+		for _, c := range t.all {
+			if strings.HasPrefix(c.Work, Unique) {
+				c.Work = ""
+			}
+		}
 	case e.Type == entropy.JobMessageReceived:
 		t.newMail = cmp.Or(t.newMail, e.Attrs.Mail.Number)
 	case e.Type == entropy.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
@@ -135,8 +162,14 @@ func (t *Table) note(x entropy.ChildClaim) {
 	if c == nil {
 		c = &claim{ChildClaim: x, order: t.made}
 		t.all[x.Name], t.made = c, t.made+1
+		if x.Free {
+			t.free[x.Work] = append(t.free[x.Work], c)
+		}
 	}
-	if !c.held {
+	if !c.held && !x.Free {
+		if strings.HasPrefix(c.Name, Adopted) { // its stored spec may not have shown its work
+			c.Work = x.Work
+		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
 	}
 	if x.Request == "" {
@@ -163,19 +196,22 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	for _, name := range m.Refused {
 		record(entropy.ChildClaim{Name: name})
 	}
+	if First(j) {
+		for _, c := range m.Existing {
+			c.Request, c.Free = c.Name, m.Replays
+			record(c)
+		}
+	}
 	anyClosed := j.ActorRecord().Saved > 0 || j.ActorRecord().Rejected > 0
 	for i, r := range m.Requests {
-		if r.Exact { // no request without a name may match it
+		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // no request without a name may match it
 			r.Work = "=" + r.Work
 		}
-		var c *claim
-		if inherited := r.Taken && !anyClosed && t.all[r.Name] == nil; !inherited { // from an earlier release, which made no claims
-			c = t.find(r)
-		}
+		c := t.find(r)
 		switch {
 		case c != nil:
 			names[i] = Named{c.Name, !r.Exact || c.Work == r.Work, c.inherited && (!c.held || c.asked == r.Work)}
-		case r.Exact, t.all[r.Name] == nil && (strings.HasPrefix(r.Name, Timer) || !anyClosed):
+		case r.Exact, t.all[r.Name] == nil && t.adopted(r) == nil && (strings.HasPrefix(r.Name, Timer) || !anyClosed):
 			names[i].Name = r.Name
 		default:
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
@@ -188,13 +224,19 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	return names, cmd
 }
 
+// adopted returns the claim of the child that an earlier release made under a request's name, or nil.
+func (t *Table) adopted(r Request) *claim { return t.all[Adopted+string(r.ID)] }
+
 // find returns the claim that answers a request, or nil. An equal spec goes before equal work, so
 // that children which differ only in their options keep their places in any order.
 func (t *Table) find(r Request) *claim {
-	if r.Exact {
-		return t.all[r.Name]
-	}
 	if c := t.held[r.Name]; c != nil {
+		return c
+	}
+	if c := t.adopted(r); c != nil && (r.Exact || !c.held || c.Request == c.Name) {
+		return c
+	}
+	if c := t.all[r.Name]; r.Exact && (c != nil || !strings.HasPrefix(r.Work, Unique)) {
 		return c
 	}
 	for _, by := range []string{spec(r.Name), r.Work} {

@@ -1,6 +1,8 @@
 package claims
 
 import (
+	"fmt"
+	"strconv"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -9,11 +11,17 @@ import (
 // An attempt asked for equal work twice before an upgrade, which left no claims, and once after it.
 func TestChildrenFromBeforeAnUpgradeKeepTheirPlaces(t *testing.T) {
 	table, j := New(), new(entropy.Job)
-	table.Claim(j, &Claim{Assignment: "first", Requests: []Request{{Name: "key:x/3", Work: "w"}}}, 0)
-	for _, name := range []string{"key:x/1", "key:x/2", "key:x/3"} {
-		got, _ := table.Claim(j, &Claim{Assignment: "second", Requests: []Request{{Name: name, Work: "w", Taken: true}}}, 0)
-		if got[0].Name != name {
-			t.Errorf("%s gets %s", name, got[0].Name)
+	old := []entropy.ChildClaim{{Name: Adopted + "1", Work: "w"}, {Name: Adopted + "2", Work: "w"}}
+	table.Claim(j, &Claim{Assignment: "first", Existing: old, Requests: []Request{{Name: "key:x/3", ID: "3", Work: "w"}}}, 0)
+	for _, spec := range []string{"x", "changed"} {
+		for i, want := range []string{Adopted + "1", Adopted + "2", "key:x/3"} {
+			r := Request{Name: fmt.Sprintf("key:%s/%d", spec, i+1), Work: "w"}
+			if spec == "x" {
+				r.ID = entropy.JobID(strconv.Itoa(i + 1))
+			}
+			if got, _ := table.Claim(j, &Claim{Assignment: entropy.AssignmentID(spec), Requests: []Request{r}}, 0); got[0].Name != want {
+				t.Errorf("%s gets %s, want %s", r.Name, got[0].Name, want)
+			}
 		}
 	}
 }

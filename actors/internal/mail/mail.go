@@ -113,15 +113,6 @@ func (s *Service) decode(ctx context.Context, id entropy.JobID, raw *entropy.Eve
 // keySkew is how much older than its random key a message may seem, because clocks differ.
 const keySkew = 10 * time.Minute
 
-// claim passes a claim to the calling actor.
-func (s *Service) claim(ctx context.Context, c *claims.Claim) ([]claims.Named, error) {
-	who := entropy.PrincipalFrom(ctx)
-	c.Assignment = entropy.AssignmentID(who.Token)
-	v, err := s.cfg.Jobs.Ask(ctx, who.Name, c).Await(ctx)
-	names, _ := v.([]claims.Named)
-	return names, err
-}
-
 // setKey gives a message its key. An actor's delayed message is claimed like a child, so that a
 // replay sets no second timer. It returns that claim, if any.
 func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string) (timer claims.Named, _ error) {
@@ -131,7 +122,7 @@ func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.J
 		if r.Work, _ = claims.Hash(to, put.Body); r.Exact { // the body is valid
 			r.Name = claims.Timer + string(operation.DerivedID("timer", string(to), key))
 		}
-		names, err := s.claim(ctx, &claims.Claim{Requests: []claims.Request{r}})
+		names, err := (&claims.Claim{Requests: []claims.Request{r}}).Send(ctx, s.cfg.Jobs.Shards)
 		if err != nil {
 			return timer, err
 		}
@@ -178,7 +169,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 		return entropy.Sent{Number: repeated.Number}, nil
 	}
 	if err = s.checkRepeat(ctx, to, repeated, m.Key, body); err != nil && timer.Name != "" {
-		_, failed := s.claim(ctx, &claims.Claim{Refused: []string{timer.Name}}) // so that the next attempt is refused too
+		_, failed := (&claims.Claim{Refused: []string{timer.Name}}).Send(ctx, s.cfg.Jobs.Shards) // so that the next attempt is refused too
 		err = cmp.Or(failed, err)
 	}
 	return entropy.Sent{Number: repeated.Number}, err

@@ -67,4 +67,5 @@ type ChildClaim struct {
 	Name    string `json:"name"`              // says how the child is found, by its key or its ID
 	Message uint64 `json:"message,omitempty"` // ActorRecord.Handling at the request
 	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
+	Free    bool   `json:"free,omitempty"`    // no request holds it: the child is from a release that made no claims
 }

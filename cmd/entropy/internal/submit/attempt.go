@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,7 +19,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
-	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // An actor that is a script calls entropy many times. What those calls share, such as the
@@ -97,17 +95,12 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 	}
 	if sub.Spec.Batch != nil {
 		omitSurroundings(a, &stable.Spec)
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", stable.Spec.Batch.Dir.Path, stable.Spec.Env))
-		sub.Spec.Labels = map[string]string{childkey.Label: hex.EncodeToString(sum[:12])}
+		sub.Spec.Labels = map[string]string{childkey.Label: childkey.BatchLabel(stable.Spec.Batch.Dir.Path, stable.Spec.Env)}
 		maps.Copy(sub.Spec.Labels, stable.Spec.Labels)
 	}
 	sub.IdempotencyKey, err = childKey(a, work)
 	return err
 }
-
-// localVariable matches the variables that describe the host, the account or the shell of an attempt.
-var localVariable = lazyregexp.New(`^(_|HOME|HOSTNAME|LOGNAME|(OLD)?PWD|PATH|SHELL|SHLVL|USER|` +
-	`SLURM_(SUBMIT_HOST|UMASK|RLIMIT_STACK|PARENT_DIRS|DECLINED_FILES)|ENTROPY_.*)$`)
 
 // omitSurroundings removes from a spec what sbatch records of the place where it runs, which
 // differs in the next attempt. It does not modify what the spec shares.
@@ -130,7 +123,7 @@ func omitSurroundings(a *cli.App, spec *entropy.JobSpec) {
 	for _, variables := range []*map[string]string{&spec.Env, &batch.Variables} {
 		kept := make(map[string]string)
 		for name, value := range *variables {
-			if !localVariable().MatchString(name) {
+			if !childkey.LocalVariable().MatchString(name) {
 				kept[name] = general(value)
 			}
 		}
