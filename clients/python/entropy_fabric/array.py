@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import time
+from concurrent import futures
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, Union, overload
+from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, TypeVar, Union, overload
 
 from .ends import Ends
 from .errors import Conflict
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     import os
 
     from .client import Client
+    from .pool import JobFuture
 
 BATCH = 1000  # jobs of one call
 RETRY_OF = "entropy.retry-of"  # the label of retries of an array
@@ -126,11 +128,27 @@ class JobArray(Sequence[Job]):
         return again
 
 
-def as_completed(jobs: Iterable[Job], timeout: Optional[Duration] = None) -> Iterator[Job]:
+Awaited = TypeVar("Awaited", bound="Job | JobFuture[Any]")
+
+
+def as_completed(jobs: Iterable[Awaited], timeout: Optional[Duration] = None) -> Iterator[Awaited]:
     """Yields each job as it finishes, successfully or not, starting with those that have already
     finished. Raises TimeoutError if the timeout expires first. It waits for any number of jobs
-    with one request at a time. Every attempt of an actor gets the same order."""
-    waiting = {job.id: job for job in jobs}
+    with one request at a time. Every attempt of an actor gets the same order.
+    It also takes a pool's futures."""
+    items: dict[str, Awaited] = {}
+    waiting: dict[str, Job] = {}
+    for item in jobs:
+        job: Job = item if isinstance(item, Job) else item.job
+        items[job.id], waiting[job.id] = item, job
+    for job in _as_completed(waiting, timeout):
+        item = items[job.id]
+        if isinstance(item, futures.Future):
+            futures.wait([item])  # its result is being fetched
+        yield item
+
+
+def _as_completed(waiting: dict[str, Job], timeout: Duration | None) -> Iterator[Job]:
     if not waiting:
         return
     client, total = next(iter(waiting.values()))._client, len(waiting)

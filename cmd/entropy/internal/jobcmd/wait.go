@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -63,7 +66,7 @@ const (
 )
 
 // WaitFor waits until every job has ended. Its error carries the exit code.
-func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) error {
+func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) (err error) {
 	w := &waiter{a: a, service: service, quiet: o.Quiet, original: o.Original, patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
@@ -74,8 +77,13 @@ func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.
 	bar := newTally(a, len(ids))
 	defer bar.clear()
 	w.bar = bar
-	for open := ids; len(open) > 0; {
-		var err error
+	open := ids
+	if len(ids) > 1 && connect.IsJobToken(a.Env(entropy.EnvToken)) {
+		if open, err = w.inOrder(ctx, ids); err != nil {
+			return err
+		}
+	}
+	for len(open) > 0 {
 		bar.note(len(ids) - len(open))
 		open, err = w.round(ctx, open)
 		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
@@ -144,13 +152,8 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 			continue
 		}
 		ended[j.ID] = true
-		w.noteDirectory(ctx, j)
-		if err := w.end(withRetries(j)); err != nil {
+		if err := w.report(ctx, j); err != nil {
 			return open, err
-		}
-		if len(w.bad) == 1 && w.bad[0].ID == j.ID { // the one that the verdict names
-			w.bar.clear()
-			w.noteRetried(ctx, j)
 		}
 	}
 	rest := append([]entropy.JobID(nil), open[n:]...)
@@ -160,6 +163,39 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 		}
 	}
 	return rest, ctx.Err()
+}
+
+// inOrder reports an actor's jobs in the order of the journal. It returns the arrays, whose
+// retries may still run, and the jobs that are open at the deadline.
+func (w *waiter) inOrder(ctx context.Context, ids []entropy.JobID) ([]entropy.JobID, error) {
+	limited, cancel := context.WithTimeout(ctx, w.left(math.MaxInt64))
+	defer cancel()
+	ended := make(map[entropy.JobID]bool, len(ids))
+	for j, err := range entropy.Ended(limited, w.service, ids...) {
+		if err != nil && limited.Err() != nil {
+			break
+		}
+		if err == nil && j.Array == nil {
+			ended[j.ID], err = true, w.report(ctx, j)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id entropy.JobID) bool { return ended[id] }), nil
+}
+
+// report prints the end of a job, with notes on its directory and its retries.
+func (w *waiter) report(ctx context.Context, j *entropy.Job) error {
+	w.noteDirectory(ctx, j)
+	if err := w.end(withRetries(j)); err != nil {
+		return err
+	}
+	if len(w.bad) == 1 && w.bad[0].ID == j.ID { // the one that the verdict names
+		w.bar.clear()
+		w.noteRetried(ctx, j)
+	}
+	return nil
 }
 
 // end reports one job that has ended.
