@@ -14,7 +14,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/handler"
-	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // claims asks for work while there are free slots, one claim at a time, until
@@ -150,9 +149,9 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
-		if a.Attempt > 1 && s.n.out.hasSuccess(a.JobID) {
+		if answered := s.n.out.awaitSuccess(a); answered != nil {
 			own := *a
-			s.work.Go(func() { s.takeAfterResult(own) })
+			s.work.Go(func() { s.takeAfter(answered, own) })
 			continue
 		}
 		if !a.NeedsFetch() {
@@ -186,20 +185,15 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "its slot or GPU is still in use by an attempt that is stopping"), true)})
 }
 
-// takeAfterResult lets the result of an earlier attempt arrive before the ACK, which would supersede it.
-func (s *session) takeAfterResult(a entropy.Assignment) {
-	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
-	defer cancel()
-	for s.n.out.hasSuccess(a.JobID) {
-		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
-			break
-		}
+// takeAfter lets the result of an earlier attempt arrive before the ACK, which would supersede it.
+func (s *session) takeAfter(answered <-chan struct{}, a entropy.Assignment) {
+	select {
+	case <-answered:
+	case <-time.After(acceptBudget(&a)):
+	case <-s.ctx.Done():
 	}
-	if a.AckTimeout /= 2; a.NeedsFetch() {
-		s.takeWithInputs(a)
-	} else {
-		s.begin([]entropy.Assignment{a})
-	}
+	a.AckTimeout /= 2
+	s.take([]entropy.Assignment{a})
 }
 
 // acceptBudget is how long an assignment may wait here before it is ACKed.

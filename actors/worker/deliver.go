@@ -41,8 +41,10 @@ type result struct {
 	attached *entropy.Attachment // that, while it is being reported
 
 	// Guarded by outbox.mu.
-	withdrawn entropy.Reason     // why nobody wants it any more; "" while somebody does
-	interrupt context.CancelFunc // ends its upload; nil before that begins
+	withdrawn entropy.Reason       // why nobody wants it any more; "" while somebody does
+	interrupt context.CancelFunc   // ends its upload; nil before that begins
+	successor entropy.AssignmentID // see awaitSuccess
+	answered  chan struct{}        // nil unless the successor waits
 }
 
 // outbox holds the results between the spool and their decision.
@@ -154,16 +156,30 @@ func (o *outbox) has(id entropy.AssignmentID) bool {
 	return o.tracked[id] != nil
 }
 
-// hasSuccess reports whether a job has succeeded here, and that result is on its way.
-func (o *outbox) hasSuccess(job entropy.JobID) bool {
+// awaitSuccess returns a channel that is closed when an earlier attempt's success has its answer. It
+// returns nil if none is on its way, or if the assignment has waited for it already.
+func (o *outbox) awaitSuccess(a *entropy.Assignment) <-chan struct{} {
+	if a.Attempt <= 1 {
+		return nil
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for id, r := range o.tracked {
-		if c := &r.exit.Completion; c.JobID == job && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil {
-			return true
+		c := &r.exit.Completion
+		if c.JobID == a.JobID && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil && r.successor != a.AssignmentID {
+			r.successor, r.answered = a.AssignmentID, make(chan struct{})
+			return r.answered
 		}
 	}
-	return false
+	return nil
+}
+
+// releaseSuccessor ends the wait of awaitSuccess. The caller holds outbox.mu.
+func (r *result) releaseSuccessor() {
+	if r.answered != nil {
+		close(r.answered)
+		r.answered = nil
+	}
 }
 
 // remove forgets results that were decided or replaced.
@@ -171,6 +187,7 @@ func (o *outbox) remove(rs []*result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range rs {
+		r.releaseSuccessor()
 		if id := r.exit.ID(); o.tracked[id] == r {
 			o.settle(id)
 			delete(o.tracked, id)
@@ -185,6 +202,7 @@ func (o *outbox) park(r *result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.parked[r.exit.ID()] = r
+	r.releaseSuccessor()
 	o.settle(r.exit.ID())
 }
 
