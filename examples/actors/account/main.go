@@ -1,5 +1,4 @@
-// Command account serves accounts that keep their balance, pay daily interest, and sleep when
-// they have nothing to do.
+// Command account serves accounts that keep their balance, pay daily interest, and sleep when idle.
 package main
 
 import (
@@ -11,35 +10,27 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-type order struct {
-	Deposit  int64
-	Interest bool
-}
-
 func account(ctx context.Context, _ any) (any, error) {
-	tomorrow := func() error { return job.Current(ctx).Self().Send(ctx, order{Interest: true}, job.Delay(24*time.Hour)) }
-	cents, err := job.Load[*int64](ctx)
-	if err == nil && cents == nil {
-		cents, err = new(int64), tomorrow()
-	}
+	a, err := job.Load[struct{ Cents, Days int64 }](ctx)
 	if err != nil {
 		return nil, err
 	}
-	for m, err := range job.Receive[order](ctx, job.Idle(0)) {
-		if *cents += m.Body.Deposit; err == nil && m.Body.Interest {
-			*cents, err = *cents+*cents/10_000, tomorrow()
+	for m, err := range job.Receive[map[string]int64](ctx, job.Idle(0)) {
+		if err == nil && (a.Days == 0 || m.Body["day"] == a.Days) { // the first message, or the timer
+			a.Cents, a.Days = a.Cents+a.Cents/10_000, a.Days+1
+			err = job.Current(ctx).Self().Send(ctx, map[string]int64{"day": a.Days}, job.Delay(24*time.Hour))
+		}
+		if a.Cents += m.Body["deposit"]; err == nil {
+			err = m.Reply(ctx, a.Cents)
 		}
 		if err == nil {
-			err = m.Reply(ctx, cents)
-		}
-		if err == nil {
-			err = job.Save(ctx, cents)
+			err = job.Save(ctx, a)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return nil, job.Sleep(ctx, cents)
+	return nil, job.Sleep(ctx, a)
 }
 
 func main() {
