@@ -331,16 +331,6 @@ const OutcomeUnknown = core.OutcomeUnknown
 
 // Package jobs.
 
-// ActorRecord is what an actor keeps from one attempt to the next, beside its Mailbox.
-//
-// See [jobs.ActorRecord].
-type ActorRecord = jobs.ActorRecord
-
-// Timer is a delayed message.
-//
-// See [jobs.Timer].
-type Timer = jobs.Timer
-
 // ActorState is a value that an actor saves, and the position in its history that the value covers.
 //
 // See [jobs.ActorState].
@@ -1316,12 +1306,7 @@ const (
 	WorkerEvacuationEnded = jobs.WorkerEvacuationEnded
 )
 
-// ActorAttrs is what the events of an actor carry beside MailAttrs.
-//
-// See [jobs.ActorAttrs].
-type ActorAttrs = jobs.ActorAttrs
-
-// ChildClaim ties one request of an attempt to a child or a delayed message.
+// ChildClaim is one item of ClaimChildren.
 //
 // See [jobs.ChildClaim].
 type ChildClaim = jobs.ChildClaim

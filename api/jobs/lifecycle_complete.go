@@ -133,7 +133,7 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 	case c.snoozes(j):
 		return accepted(one(JobSnoozed, now, c.snoozed(a, now)))
 	case c.Snooze && c.Reason == ReasonExit:
-		a.Message += "; --no-retry allows no further attempt"
+		a.Message = plain.Cut(a.Message + "; --no-retry allows no further attempt")
 	case c.Reason == ReasonWorkerError:
 		a.Cause, a.Exclude = CauseWorkerError, true
 		return accepted(j.lose(a, true, c.fleet(), now))

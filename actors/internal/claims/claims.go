@@ -103,6 +103,9 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	t.attempt, t.held, t.free = attempt, map[string]*claim{}, map[string][]*claim{}
 	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
 		c.held, c.inherited = false, true
+		if strings.HasPrefix(c.Work, Unique) { // only the newest period may stand in for another
+			delete(t.free, c.Work)
+		}
 		for _, by := range []string{spec(c.Request), c.Work} {
 			t.free[by] = append(t.free[by], c)
 		}

@@ -230,8 +230,8 @@ open("src/a.py", "w").close()
 for i in range(300 * (me.attempt - 1)):
     open(f"src/__pycache__/{i}.pyc", "w").close()
 with me.client.pool(python=sys.executable, inputs=["src"], run_timeout=3600 * me.attempt) as pool:
-    jobs = [pool.submit(math.sqrt, n).job for n in range(4)]
-    print([job.id for job in entropy_fabric.as_completed(jobs[::(-1) ** me.attempt])])
+    calls = [pool.submit(math.sqrt, n) for n in range(4)]
+    print([(f.job.id, f.result(0)) for f in entropy_fabric.as_completed(calls[::(-1) ** me.attempt])])
 sys.exit(me.attempt == 1)
 """, actor=True)
         self.assertEqual(job.result(PATIENCE), job.logs(attempt=1))
