@@ -145,6 +145,7 @@ type DirectoryReport struct {
 	Workers   []DirectoryAccess `json:"workers"`              // those that answered in time, by ID
 	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
 	Outdated  []core.WorkerID   `json:"outdated,omitempty"`   // those that would run the job as an earlier release does
+	Lasting   bool              `json:"lasting,omitempty"`    // a shipped job keeps its files when it is requeued; false in earlier releases
 }
 
 // DirectoryAccess is one worker's answer to a [DirectoryProbe].

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -67,6 +68,7 @@ func (d *directory) load(ctx context.Context) (err error) {
 		return err
 	}
 	state, losers := d.merge.Result()
+	state.Conflicts = append(d.start.Conflicts, state.Conflicts...)
 	d.start.State, d.start.Notes = state, append(d.start.Notes, d.merge.Notes...)
 	d.keepAside(losers)
 	if saved == nil && d.job.Spec.Project != nil {
@@ -91,7 +93,7 @@ func (d *directory) addDependencies(ctx context.Context) error {
 			}
 			saved, _ := shipped.LastSaved(up)
 			d.start.InCopy = d.start.InCopy || saved != nil
-			if err := d.merge.Add(ctx, up); err != nil {
+			if err := cmp.Or(d.merge.Add(ctx, up), d.reportRetries(ctx, dependency, up)); err != nil {
 				return err
 			}
 		}
@@ -101,6 +103,27 @@ func (d *directory) addDependencies(ctx context.Context) error {
 			"fetch the other dependencies with entropy slurm fetch, and submit this job again", shipped.Name(unseen))
 	}
 	return nil
+}
+
+// reportRetries makes a conflict of a dependency that was retried while the job waited. Sbatch has
+// made dependencies of the earlier retries.
+func (d *directory) reportRetries(ctx context.Context, dependency entropy.Dependency, up *entropy.Job) error {
+	if up.ID != dependency.Job || up.FinishedAt == nil {
+		return nil
+	}
+	since := d.job.CreatedAt.Add(time.Millisecond) // after the members of its own array
+	if up.FinishedAt.After(since) || d.job.Spec.RetryOf != "" {
+		since = *up.FinishedAt
+	}
+	retries, err := shipped.Retries(ctx, d.jobs.Journal.Jobs, up, since)
+	for _, id := range retries {
+		if !slices.ContainsFunc(d.job.Spec.After, func(x entropy.Dependency) bool { return x.Job == id }) {
+			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
+				"conflict: job %s has the files of job %s, and not those of its retry %s; submit it again to get them", shipped.Name(d.job), shipped.Name(up), id))
+			break
+		}
+	}
+	return err
 }
 
 // addRetried adds the files of the job that j runs again, which a shared directory would have too.
@@ -141,7 +164,8 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 	for i := range d.start.Entries {
 		kept[d.start.Entries[i].Path] = true
 	}
-	for i, e := range slices.DeleteFunc(losers, func(e shipped.Entry) bool { return kept[e.Path] }) {
+	losers = slices.DeleteFunc(losers, func(e shipped.Entry) bool { return kept[e.Path] })
+	for i, e := range losers {
 		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
 			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
 				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",

@@ -17,12 +17,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/format/childkey"
-	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -154,57 +151,6 @@ func (r *run) inherited() (files []entropy.Input) {
 		}
 	}
 	return files
-}
-
-// rescueStrays moves what the job wrote beside its copy into it, and fails the job: whoever
-// looks for those files will not find them. Only a job with the worker's account can write there.
-func (r *run) rescueStrays(c *entropy.Completion) {
-	if r.copy == nil {
-		return
-	}
-	a := &r.item.Assignment
-	aside := shipped.AsideDir(numberOr(a.Number, a.JobID)) + "/outside"
-	list, _ := os.ReadDir(r.dir.Path()) // collecting the files fails too
-	var strays []string
-	var err error
-	for _, e := range list {
-		name, to := e.Name(), filepath.Join(r.workdir(), aside)
-		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(r.copy.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
-			e.IsDir() && os.Remove(filepath.Join(r.dir.Path(), name)) == nil { // an empty directory is no loss
-			continue
-		}
-		strays = append(strays, "../"+name)
-		err = cmp.Or(err, r.item.As.Do(func() error {
-			return cmp.Or(os.MkdirAll(to, 0o777), os.Rename(filepath.Join(r.dir.Path(), name), filepath.Join(to, name)))
-		}))
-	}
-	if r.noteFarStrays(c); len(strays) == 0 {
-		return
-	}
-	kept := "kept in " + aside
-	if err != nil {
-		kept = "not kept: " + err.Error()
-	}
-	failIfContinuing(c, fmt.Sprintf("it wrote %s outside the shipped directory (%s); submit it from a directory that contains all its files",
-		human.Some(strays, 3), kept))
-}
-
-// noteFarStrays reports new files in the workspace's inputs, and among the workspaces. They stay
-// where they are, because the latter may be another job's.
-func (r *run) noteFarStrays(c *entropy.Completion) {
-	var strays []string
-	for dir, shown := range map[string]string{r.dir.Inputs(): "../inputs/", filepath.Dir(r.dir.Path()): "../../"} {
-		list, _ := os.ReadDir(dir) // then the job could not write there either
-		for _, e := range list {
-			isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero()
-			if info, err := e.Info(); err == nil && !isWorkspace && r.item.As.UID == 0 && info.ModTime().After(r.placed) {
-				strays = append(strays, shown+e.Name())
-			}
-		}
-	}
-	if slices.Sort(strays); len(strays) > 0 {
-		c.Notes = append(c.Notes, cut(fmt.Sprintf("warning: %s, outside the shipped directory, changed while the job ran and was not saved", human.Some(strays, 3))))
-	}
 }
 
 // failIfContinuing fails a run whose files would be taken for complete. Any other gets a note.

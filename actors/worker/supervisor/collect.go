@@ -38,7 +38,7 @@ func (r *run) collect(x *spool.Exit) {
 		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
 		w.Given = append(w.Given, r.inherited()...)
 	}
-	r.rescueStrays(&x.Completion)
+	r.preventLosses(&x.Completion)
 	if r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
 	}

@@ -9,7 +9,9 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -161,6 +163,44 @@ func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) err
 		}
 		return err
 	})
+}
+
+// MakeReadable lets the owner read all of the directory. It returns the paths that still cannot be saved.
+func (c *Copy) MakeReadable() (lost []string, _ error) {
+	root, err := os.OpenRoot(c.Names[0])
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && (d.IsDir() || d.Type().IsRegular()) {
+			err = makeReadable(root, name, d, c.Given[name] == nil)
+		}
+		if errors.Is(err, fs.ErrPermission) || name != "." && !entropy.LocalPath(name) {
+			lost = append(lost, strconv.Quote(name))
+		}
+		return nil
+	})
+	return slices.Compact(lost), err
+}
+
+func makeReadable(root *os.Root, name string, d fs.DirEntry, isNew bool) error {
+	need := fs.FileMode(0o400)
+	if d.IsDir() {
+		need = 0o500
+	}
+	info, err := d.Info()
+	if err == nil && info.Mode()&need != need {
+		err = root.Chmod(name, info.Mode().Perm()|need)
+	}
+	if err != nil || !isNew {
+		return err
+	}
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have another owner
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 // lastingTarget returns the target of a link in a form that holds in another copy, or "" if the

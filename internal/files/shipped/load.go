@@ -81,11 +81,12 @@ func (m *Merge) Skip(id entropy.JobID) {
 // Add adds the directory as a job left it, with the files of the job that submitted it there.
 func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	m.Skip(j.ID)
+	m.equal.addJob(j)
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
 		m.notef("%s", Unsaved(j, lost))
 		if len(j.Checkpoints) > 0 && j.State.Terminal() {
-			m.notef("to continue from the checkpoint of job %s, run: entropy retry --resume %s", Name(j), j.ID)
+			m.notef("the files in the checkpoint of job %s are not passed on or fetched; to continue from it, run: entropy retry --resume %s", Name(j), j.ID)
 		}
 	}
 	if err := m.AddAttempt(ctx, j, saved); err != nil || j.Parent() == "" || m.added[j.Parent()] {
@@ -175,7 +176,8 @@ func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
 func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*Source, id entropy.AssignmentID) (State, error) {
 	if files[StateName(id)] == nil {
 		if Is(&j.Spec) {
-			m.notef("job %s saved only regular files, without links and deletions: its disk was full, or its worker is of an earlier release", Name(j))
+			m.notef("job %s saved only regular files, without links and deletions: its disk was full, "+
+				"or its worker or control plane is of an earlier release", Name(j))
 		}
 		return m.deriveState(ctx, j, files)
 	}

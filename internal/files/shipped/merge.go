@@ -24,6 +24,7 @@ type Merge struct {
 
 	versions  map[string]map[string]*Entry // by path and version
 	conflicts []string
+	equal     equalWrites
 	added     map[entropy.JobID]bool
 	inherited map[string]*Merge // see dependenciesOf
 }
@@ -36,6 +37,7 @@ func (m *Merge) addState(s *State) {
 		m.versions = map[string]map[string]*Entry{}
 	}
 	for _, e := range s.Entries {
+		m.equal.add(&e)
 		if m.versions[e.Path] == nil {
 			m.versions[e.Path] = map[string]*Entry{}
 		}
@@ -78,6 +80,7 @@ func (m *Merge) Result() (s State, losers []Entry) {
 		}
 		for _, e := range others {
 			if e.Path = e.AsidePath(); e.Kind == tree.File && m.versions[e.Path] == nil && entropy.LocalPath(e.Path) {
+				e.Authors = nil // of another path
 				losers = append(losers, e)
 			}
 		}
@@ -85,7 +88,7 @@ func (m *Merge) Result() (s State, losers []Entry) {
 	if len(more) > 0 {
 		s.Conflicts = append(s.Conflicts, "conflict: the same applies to "+human.Some(more, 5))
 	}
-	s.Conflicts = appendNew(s.Conflicts, m.conflicts...)
+	s.Conflicts = appendNew(s.Conflicts, append(m.equal.conflicts(), m.conflicts...)...)
 	return s, losers
 }
 

@@ -22,7 +22,7 @@ func TestMerge(t *testing.T) {
 		{"a chain of snapshots", "01 12 23", "3", false},
 		{"a return to an earlier content", "1 12 121", "1", false},
 		{"a cycle", "12 23 31", "1", false},
-		{"equal contents", "01 01", "1", false},
+		{"equal contents", "01 01", "1", true},
 		{"a deletion", "01 01x", "x", false},
 		{"rivals", "01 02 03", "312", true},
 		{"a change and a deletion", "01 0x", "x1", true},
@@ -32,7 +32,7 @@ func TestMerge(t *testing.T) {
 		for i, history := range strings.Fields(c.histories) {
 			var last *Entry
 			for _, v := range []byte(history) {
-				e := &Entry{Kind: tree.File, Path: "f", SHA256: string(v), Writer: strconv.Itoa(i), At: time.Unix(int64(i), 0)}
+				e := &Entry{Kind: tree.File, Path: "f", SHA256: string(v), At: time.Unix(int64(i), 0)}
 				if v == Gone || v == tree.Dir {
 					e.Kind = v
 				}
@@ -41,6 +41,7 @@ func TestMerge(t *testing.T) {
 				}
 				last = e
 			}
+			last.Writer = strconv.Itoa(i)
 			saved = append(saved, *last)
 		}
 		for range 2 { // the order of the dependencies does not matter

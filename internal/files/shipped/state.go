@@ -9,6 +9,7 @@
 package shipped
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -40,6 +41,8 @@ type Entry struct {
 
 	// Replaces has the versions from which this one descends, the oldest first.
 	Replaces []string `json:"replaces,omitempty"`
+	// Authors names the job that first wrote each of those. One from the project has none.
+	Authors map[string]string `json:"authors,omitempty"`
 	// Writer names the job that wrote it, and At is when the control plane saw that attempt end.
 	// Both are zero in the state that this attempt saves.
 	Writer string    `json:"writer,omitempty"`
@@ -71,7 +74,7 @@ type Start struct {
 }
 
 const (
-	stateDir    = ".slurm-state/"
+	stateDir    = ".slurm-state/" // package jobs repeats it, because it cannot import this one
 	maxReplaced = 64
 )
 
@@ -130,7 +133,22 @@ func (e *Entry) replace(old *Entry) {
 			all = append(all, v)
 		}
 	}
-	e.Replaces = slices.Delete(all, 1, 1+max(0, len(all)-maxReplaced))
+	all = slices.Delete(all, 1, 1+max(0, len(all)-maxReplaced))
+	authors := map[string]string{}
+	for _, v := range all {
+		if author := cmp.Or(old.author(v), e.author(v)); author != "" {
+			authors[v] = author
+		}
+	}
+	e.Replaces, e.Authors = all, authors
+}
+
+// author returns the job that first wrote a version in the history of e, or "".
+func (e *Entry) author(version string) string {
+	if version == e.Version() && !e.Supersedes(e) {
+		return e.Writer
+	}
+	return e.Authors[version]
 }
 
 // inherit relates e to the version that its job started with. It reports whether the job changed it.
@@ -139,8 +157,10 @@ func (e *Entry) inherit(old *Entry) (changed bool) {
 		e.replace(old)
 		return true
 	}
-	e.Replaces = old.Replaces
-	if changed = e.Kind == tree.File && e.Modified != 0 && e.Modified != old.Modified; !changed && old.Writer != "" {
+	e.Replaces, e.Authors = old.Replaces, old.Authors
+	if changed = e.Kind == tree.File && e.Modified != 0 && e.Modified != old.Modified; changed {
+		e.replace(old)
+	} else if old.Writer != "" {
 		e.Writer, e.At = old.Writer, old.At
 	}
 	return changed

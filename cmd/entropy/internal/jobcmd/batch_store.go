@@ -127,7 +127,7 @@ func mayConflict(jobs []*entropy.Job) bool {
 	sums := map[string]string{}
 	for _, j := range jobs {
 		for _, file := range j.AllArtifacts() {
-			if sum, seen := sums[file.Name]; seen && sum != file.SHA256 || j.Spec.Nodes != nil {
+			if sum, seen := sums[file.Name]; seen && (sum != file.SHA256 || !shipped.IsCache(file.Name)) || j.Spec.Nodes != nil {
 				return true
 			}
 			sums[file.Name] = file.SHA256

@@ -8,6 +8,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -45,15 +46,18 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 // fetchEntries writes entries to dir. It overwrites only the versions that they replace, and the losers of conflicts.
 func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
 	a := store.a
-	var files, others []shipped.Entry
+	var files, others, placed []shipped.Entry
 	var aside []string
 	taken := map[string]bool{}
 	for _, e := range entries {
 		local := localEntry(ctx, dir, e.Path)
 		switch {
-		case e.Kind == shipped.Gone || taken[e.Path] || local != nil && local.Version() == e.Version():
+		case taken[e.Path]:
+		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
+			placed = append(placed, e)
+		case e.Kind == tree.Link && !staysInside(&e): // the job's notes name it
 		case local == nil || local.Kind != tree.Dir && (e.Supersedes(local) || isKept(losers, local)):
-			if e.Kind == tree.File {
+			if placed = append(placed, e); e.Kind == tree.File {
 				files = append(files, e)
 			} else {
 				others = append(others, e)
@@ -74,7 +78,14 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 	if err := errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files))); err != nil {
 		return err
 	}
-	return restoreTimes(dir, files)
+	record, err := readFetchRecord(dir)
+	if placed = slices.DeleteFunc(placed, record.has); err == nil {
+		err = record.add(ctx, placed)
+	}
+	if err != nil {
+		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)
+	}
+	return restoreTimes(dir, slices.Concat(files, placed))
 }
 
 // isKept reports whether a local file is one of the versions that lost a conflict.
@@ -102,7 +113,7 @@ func localEntry(ctx context.Context, dir, name string) *shipped.Entry {
 	return e
 }
 
-// makeDirsAndLinks creates directories, and the links that stay inside dir. The job's notes name the other links.
+// makeDirsAndLinks creates directories and links.
 func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -117,7 +128,7 @@ func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
 		if e.Kind == tree.Dir {
 			_ = root.Remove(name) // the file or link that it replaces, if any
 			err = cmp.Or(err, root.MkdirAll(name, 0o755))
-		} else if staysInside(&e) {
+		} else {
 			_ = root.Remove(name) // likewise
 			err = cmp.Or(err, root.MkdirAll(filepath.Dir(name), 0o755), root.Symlink(filepath.FromSlash(e.Target), name))
 		}
@@ -151,4 +162,19 @@ func downloads(files []shipped.Entry) (all []jobFiles) {
 		all = append(all, downloads(again)...)
 	}
 	return all
+}
+
+// restoreTimes gives fetched files the modification times that they had in the job.
+func restoreTimes(dir string, files []shipped.Entry) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, e := range files {
+		if e.Kind == tree.File && e.Modified != 0 {
+			_ = root.Chtimes(filepath.FromSlash(e.Path), time.Time{}, time.Unix(0, e.Modified)) // some file systems refuse
+		}
+	}
+	return nil
 }

@@ -39,6 +39,9 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 	}
 	for i, d := range spec.After {
 		up, err := service.Job(ctx, d.Job)
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			err = entropy.AsError(err).WithHint("if the dependency was pruned, submit it again, or leave it out if you have its files")
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -191,9 +194,8 @@ const maxDeclined = 300
 // declineChanged keeps the job from getting the files of dependencies that the user has fetched and then
 // changed. The control plane cannot tell a deleted or reverted file from one that was never fetched.
 func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
-	service, err := b.a.Connect()
-	if err != nil || b.sub.Spec.Project == nil {
-		return err
+	if b.sub.Spec.Project == nil {
+		return nil
 	}
 	var marks, earlier []string
 	for _, up := range c.after {
@@ -201,15 +203,15 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
 			continue
 		}
 		// A parallel branch may still have what this one has declined.
-		if earlier = append(earlier, strings.Fields(up.Spec.Batch.Variables[shipped.DeclinedVariable])...); !up.State.Terminal() {
-			continue
-		}
-		changed, err := jobcmd.ChangedSinceFetch(ctx, b.a, service, up, b.dir)
+		earlier = append(earlier, strings.Fields(up.Spec.Batch.Variables[shipped.DeclinedVariable])...)
+		changed, err := jobcmd.ChangedSinceFetch(ctx, b.a, up, b.dir)
 		if err != nil {
 			return err
 		}
 		for i := range changed {
-			marks = append(marks, changed[i].Mark())
+			if mark := changed[i].Mark(); !slices.Contains(marks, mark) {
+				marks = append(marks, mark)
+			}
 		}
 		if len(marks) > maxDeclined {
 			return cli.Usagef("more than %d fetched files of job %s were changed or deleted", maxDeclined, cli.JobRef(up)).

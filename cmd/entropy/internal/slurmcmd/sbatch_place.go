@@ -80,6 +80,10 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err != nil {
 		return err
 	}
+	b.warnOfLimits(report)
+	if err := b.addImplied(ctx, chain); err != nil {
+		return err
+	}
 	if err := b.takeResults(chain); err != nil {
 		return err
 	}
@@ -244,6 +248,26 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		spec.Batch.Input = below
 	}
 	return b.files.Describe(spec)
+}
+
+var runsMake = lazyregexp.New(`(?m)^(?:[^#\n]*[;&|(])?\s*(?:srun\s+)?(make|ninja)(?:[\s;]|$)`)
+
+// warnOfLimits says what a shipped job would have in a shared directory, and will not get.
+func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
+	spec := &b.sub.Spec
+	if spec.Project == nil {
+		return
+	}
+	if !report.Lasting {
+		b.a.Notef("warning: the control plane is of an earlier release, so a requeued job starts over without its files, " +
+			"and conflicts in a chain are not reported; upgrade it")
+	}
+	if spec.Nodes != nil && spec.Checkpoint != nil {
+		b.a.Notef("warning: checkpoints do not include the directories of the nodes after the first")
+	}
+	if m := runsMake().FindSubmatch(b.text); m != nil {
+		b.a.Notef("warning: shipped files lose their modification times, so %s may keep a stale build; list its products in .entropyignore", m[1])
+	}
 }
 
 var parentPath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"'=<>:]|SUBMIT_DIR\}?"?/)\.\./([\w.-]+)`)

@@ -1,0 +1,116 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/smallfile"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+// preventLosses looks for the files of a job in a copy that would not be saved. It fails the job if
+// it cannot put them where their reader expects them.
+func (r *run) preventLosses(c *entropy.Completion) {
+	if r.copy == nil {
+		return
+	}
+	if r.rescueStrays(c); r.item.As.UID == 0 { // another account cannot write there
+		r.reportFarStrays(c)
+	}
+	var lost []string
+	_ = r.item.As.Do(func() (err error) { lost, err = r.copy.MakeReadable(); return err }) // collecting the files fails too
+	if len(lost) > 0 {
+		failIfContinuing(c, human.Some(lost, 3)+" cannot be saved; a file must be readable, and its name one line of UTF-8")
+	}
+}
+
+// strays returns what the job wrote in its workspace, outside the copy.
+func (r *run) strays() (names []string) {
+	list, _ := os.ReadDir(r.dir.Path()) // collecting the files fails too
+	for _, e := range list {
+		name := e.Name()
+		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(r.copy.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
+			e.IsDir() && os.Remove(filepath.Join(r.dir.Path(), name)) == nil { // an empty directory is no loss
+			continue
+		}
+		names = append(names, name)
+	}
+	list, _ = os.ReadDir(r.dir.Inputs()) // then the job could not write there either
+	for _, e := range list {
+		if r.hasNewFile(filepath.Join(r.dir.Inputs(), e.Name())) {
+			names = append(names, filepath.Join(filepath.Base(r.dir.Inputs()), e.Name()))
+		}
+	}
+	return names
+}
+
+// hasNewFile reports whether a file at or below a path was written since the job started, other than Python's byte code and the like.
+func (r *run) hasNewFile(path string) (found bool) {
+	_ = filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error { // the function returns no error
+		if err == nil && !d.IsDir() && !shipped.IsCache(strings.TrimPrefix(name, filepath.Dir(path))) {
+			info, err := d.Info()
+			found = found || err == nil && info.ModTime().After(r.placed)
+		}
+		return nil
+	})
+	return found
+}
+
+// rescueStrays moves the strays into the copy, and fails the job.
+func (r *run) rescueStrays(c *entropy.Completion) {
+	a, strays := &r.item.Assignment, r.strays()
+	if len(strays) == 0 {
+		return
+	}
+	aside := shipped.AsideDir(numberOr(a.Number, a.JobID)) + "/outside"
+	kept := "kept in " + aside
+	for i, name := range strays {
+		to := filepath.Join(r.workdir(), aside, name)
+		if err := r.item.As.Do(func() error {
+			return cmp.Or(os.MkdirAll(filepath.Dir(to), 0o777), os.Rename(filepath.Join(r.dir.Path(), name), to))
+		}); err != nil {
+			kept = "not kept: " + err.Error()
+		}
+		strays[i] = "../" + name
+	}
+	failForStrays(c, strays, kept)
+}
+
+func failForStrays(c *entropy.Completion, strays []string, where string) {
+	failIfContinuing(c, fmt.Sprintf("it wrote %s outside the shipped directory (%s); submit it from a directory that contains all its files",
+		human.Some(strays, 3), where))
+}
+
+// reportFarStrays reports new files among the workspaces. They may be another job's, so they stay
+// where they are, and fail only a job whose script or arguments name them.
+func (r *run) reportFarStrays(c *entropy.Completion) {
+	dir, command := filepath.Dir(r.dir.Path()), r.item.Assignment.Spec.Command
+	list, _ := os.ReadDir(dir) // then the job could not write there either
+	var strays []string
+	for _, e := range list {
+		isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero()
+		if !isWorkspace && r.hasNewFile(filepath.Join(dir, e.Name())) {
+			strays = append(strays, "../../"+e.Name())
+		}
+	}
+	if len(strays) == 0 {
+		return
+	}
+	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(command[0]))) // srun has none
+	text, where := string(script)+strings.Join(command, " "), fmt.Sprintf("left in %s on worker %s", dir, r.item.Worker)
+	if slices.ContainsFunc(strays, func(name string) bool { return strings.Contains(text, name) }) {
+		failForStrays(c, strays, where)
+	} else {
+		c.Notes = append(c.Notes, cut(fmt.Sprintf("warning: %s, outside the shipped directory, changed while the job ran and was not saved (%s)",
+			human.Some(strays, 3), where)))
+	}
+}

@@ -1,0 +1,98 @@
+package slurmcmd
+
+import (
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/pages"
+)
+
+// maxNamesakes bounds the ended jobs whose files a singleton gets.
+const maxNamesakes = 100
+
+// addImplied makes a shipped job depend on the jobs whose files it would find in a shared directory,
+// although it does not name them: the retries of its dependencies, and a singleton's ended namesakes.
+func (b *batchJob) addImplied(ctx context.Context, c *chain) error {
+	spec := &b.sub.Spec
+	if spec.Project == nil {
+		return nil
+	}
+	service, err := b.a.Connect()
+	if err != nil {
+		return err
+	}
+	implied, err := b.namesakes(ctx, service)
+	if err != nil {
+		return err
+	}
+	for _, up := range c.after {
+		if up == nil || up.FinishedAt == nil || !b.sameDirectory(up) {
+			continue
+		}
+		retries, err := shipped.Retries(ctx, service.Jobs, up, *up.FinishedAt)
+		if err != nil {
+			return err
+		}
+		implied = append(implied, retries...)
+	}
+	var refs []string
+	for _, id := range implied {
+		if b.dependsOn(id) {
+			continue
+		}
+		switch up, err := service.Job(ctx, id); {
+		case err != nil:
+			return err
+		case ranInPlace(up), b.outer != nil && up.Parent() != b.outer.ID: // the outer job's directory stands for those
+		case up.FilesDeletedAt != nil:
+			b.a.Notef("warning: the files of job %s were deleted, so this job gets only those that you have fetched", cli.JobRef(up))
+		default:
+			spec.After = append(spec.After, entropy.Dependency{Job: id, On: entropy.OnEnd})
+			c.after, refs = append(c.after, up), append(refs, cli.JobRef(up))
+		}
+	}
+	if len(refs) > 0 {
+		b.inform("the job also continues with the files of job %s (a retry of a dependency, or an earlier job of this name)", human.Some(refs, 5))
+	}
+	return nil
+}
+
+func (b *batchJob) dependsOn(id entropy.JobID) bool {
+	return slices.ContainsFunc(b.sub.Spec.After, func(d entropy.Dependency) bool { return d.Job == id })
+}
+
+// namesakes returns the shipped jobs with a singleton's name, user and directory, back to the
+// previous singleton, which has the files of the rest.
+func (b *batchJob) namesakes(ctx context.Context, service cli.Client) (ids []entropy.JobID, _ error) {
+	if !b.script.Translation.IsSingleton() {
+		return nil, nil
+	}
+	spec := &b.sub.Spec
+	for j, err := range pages.Jobs(ctx, service.Jobs, entropy.JobFilter{OmitEnv: true, Fold: true, Name: spec.Name, Tenant: spec.Tenant}) {
+		if err != nil {
+			return nil, err
+		}
+		id := j.ID
+		if j.Spec.Array != nil {
+			id = j.Spec.Array.Of
+		}
+		if !shipped.Is(&j.Spec) || j.Spec.Batch.User != spec.Batch.User || !b.sameDirectory(j) || slices.Contains(ids, id) || b.dependsOn(id) && !isSingleton(j) {
+			continue
+		}
+		if len(ids) == maxNamesakes {
+			b.a.Notef("warning: this job gets the files of only the last %d ended jobs of its name; fetch the others first", maxNamesakes)
+			break
+		}
+		if ids = append(ids, id); isSingleton(j) && j.Spec.RetryOf == "" {
+			break
+		}
+	}
+	return ids, nil
+}
+
+func isSingleton(j *entropy.Job) bool { return slurm.IsSingleton(j.Spec.Batch.Variables) }
