@@ -177,7 +177,7 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 }
 
 // yieldToProject leaves out the changes to files that the submitter has changed. Those that the project
-// already has stay, for their modification times.
+// already has stay, for their history and modification times.
 func (d *directory) yieldToProject() error {
 	manifest, err := tree.Stored(d.store, d.job.Spec.Project.SHA256)
 	if err != nil {
@@ -199,7 +199,7 @@ func (d *directory) yieldToProject() error {
 		switch {
 		case slices.Contains(declined, e.Mark()):
 		case own != nil && own.Version() == e.Version(): // unless the submitter has made a job's file executable
-			return e.Source == nil || e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
+			return e.Source != nil && e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
 			return false
 		case e.Source != nil:

@@ -67,8 +67,11 @@ func (r *run) restoreCopy(c *entropy.Completion) error {
 	} else if err != nil {
 		return ours(fmt.Errorf("restore the job's directory: %w", err))
 	}
+	if r.copy.Ready, err = r.dir.Stamp(); err != nil {
+		return ours(err)
+	}
 	if a.Guest() { // the first node saves what all nodes start with
-		err = r.stampProject()
+		r.placed = r.copy.Ready
 	} else if c.Notes = append(c.Notes, r.copy.notes...); a.Spec.Checkpoint != nil {
 		err = jobcopy.Checkpointed.Write(r.dir.Path(), &jobcopy.Running{Copy: r.copy.Copy, Placed: r.placed})
 	}

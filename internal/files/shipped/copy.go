@@ -16,14 +16,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Copy is a job's directory on one node.
 type Copy struct {
 	// Names has its path, and then the other absolute paths that lead to it.
 	Names []string
-	Given Index // the project and the inputs
-	Start State // the changes that the attempt starts with
+	Given Index     // the project and the inputs
+	Start State     // the changes that the attempt starts with
+	Ready time.Time // by the file system's clock; what has changed since, the job wrote
 }
 
 // Restore applies the changes that the attempt starts with. It moves their files from a directory
@@ -96,7 +98,11 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 		if e.Kind == tree.File && e.SHA256 == "" {
 			continue
 		}
-		if before[name] == nil || e.inherit(before[name]) || started[name] != nil && !onlyOwn {
+		old := before[name]
+		if old != nil && started[name] == nil {
+			old = fromProject(*old)
+		}
+		if old == nil || e.inherit(old, e.Changed > c.Ready.UnixNano()) || started[name] != nil && !onlyOwn {
 			s.Entries = append(s.Entries, *e)
 		}
 	}
@@ -120,15 +126,16 @@ func (x Index) throughLink(name string) bool {
 func (c *Copy) list() (Index, error) {
 	now := Index{}
 	return now, c.walk(func(root *os.Root, name string, info fs.FileInfo) error {
+		changed := system.FileOf(info).Changed.UnixNano()
 		switch info.Mode().Type() {
 		case 0:
-			now[name] = &Entry{Kind: tree.File, Path: name, Modified: info.ModTime().UnixNano()}
+			now[name] = &Entry{Kind: tree.File, Path: name, Modified: info.ModTime().UnixNano(), Changed: changed}
 		case fs.ModeDir:
-			now[name] = &Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()}
+			now[name] = &Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano(), Changed: changed}
 		case fs.ModeSymlink:
 			target, err := root.Readlink(name)
 			if target = c.lastingTarget(name, target); target != "" {
-				now[name] = &Entry{Kind: tree.Link, Path: name, Target: target}
+				now[name] = &Entry{Kind: tree.Link, Path: name, Target: target, Changed: changed}
 			}
 			return err
 		}

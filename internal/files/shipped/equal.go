@@ -15,12 +15,10 @@ import (
 // equalWrites finds the files to which several jobs gave the same content without seeing each other's.
 // If they appended, a shared directory would have more. Nothing tells whether they did.
 type equalWrites struct {
-	authors map[pathVersion]map[string]bool
-	names   map[entropy.JobID]string
-	parents map[string]entropy.JobID // by name
+	files, jobs map[string]bool
+	names       map[entropy.JobID]string
+	parents     map[string]entropy.JobID // by name
 }
-
-type pathVersion struct{ path, version string }
 
 var emptyVersion = (&Entry{Kind: tree.File, SHA256: tree.Sum(nil)}).Version()
 
@@ -31,23 +29,30 @@ func IsCache(name string) bool {
 	})
 }
 
-func (w *equalWrites) add(e *Entry) {
-	if e.Kind != tree.File || IsCache(e.Path) {
+// add looks at the writes of a path that did not see each other.
+func (w *equalWrites) add(winner *Entry, others []Entry) {
+	version := winner.Version()
+	if len(others) == 0 || winner.Kind != tree.File || version == emptyVersion || IsCache(winner.Path) {
 		return
 	}
-	if w.authors == nil {
-		w.authors = map[pathVersion]map[string]bool{}
-	}
-	for _, v := range append([]string{e.Version()}, e.Replaces...) {
-		key, author := pathVersion{e.Path, v}, e.author(v)
-		if author == "" || v == emptyVersion || v == string(Gone) {
-			continue
+	writers, changed := map[string]bool{}, false
+	for _, e := range append(slices.Clip(others), *winner) {
+		if e.Version() == version {
+			writers[e.Writer], changed = true, changed || !e.Same
 		}
-		if w.authors[key] == nil {
-			w.authors[key] = map[string]bool{}
-		}
-		w.authors[key][author] = true
 	}
+	for _, writer := range slices.Collect(maps.Keys(writers)) {
+		job, _, _ := strings.Cut(writer, onNode)
+		delete(writers, w.names[w.parents[job]]) // it may have fetched that job's file
+	}
+	if !changed || len(writers) < 2 {
+		return
+	}
+	if w.files == nil {
+		w.files, w.jobs = map[string]bool{}, map[string]bool{}
+	}
+	w.files[winner.Path] = true
+	maps.Copy(w.jobs, writers)
 }
 
 func (w *equalWrites) addJob(j *entropy.Job) {
@@ -59,20 +64,9 @@ func (w *equalWrites) addJob(j *entropy.Job) {
 
 // conflicts describes all such files in at most one line.
 func (w *equalWrites) conflicts() []string {
-	files, jobs := map[string]bool{}, map[string]bool{}
-	for key, authors := range w.authors {
-		for _, author := range slices.Collect(maps.Keys(authors)) {
-			job, _, _ := strings.Cut(author, onNode)
-			delete(authors, w.names[w.parents[job]]) // it may have fetched that job's file
-		}
-		if len(authors) > 1 {
-			files[key.path] = true
-			maps.Copy(jobs, authors)
-		}
-	}
-	if len(files) == 0 {
+	if len(w.files) == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("conflict: %s got the same content in the separate copies of job %s; if they appended, only one job's lines remain",
-		human.Some(slices.Sorted(maps.Keys(files)), 5), human.Some(slices.Sorted(maps.Keys(jobs)), 4))}
+		human.Some(slices.Sorted(maps.Keys(w.files)), 5), human.Some(slices.Sorted(maps.Keys(w.jobs)), 4))}
 }

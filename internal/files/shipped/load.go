@@ -139,7 +139,7 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 		for i := range s.Entries {
 			e := &s.Entries[i]
 			if e.Writer == "" && t.EndedAt != nil {
-				e.Writer, e.At = writer, *t.EndedAt
+				e.sign(writer, *t.EndedAt, shippedAt(j))
 			}
 			if rank > 0 && e.Source != nil {
 				own := *e
@@ -150,6 +150,14 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 		m.addState(&s)
 	}
 	return nil
+}
+
+// shippedAt returns when a job's project was made, in Unix nanoseconds.
+func shippedAt(j *entropy.Job) (at int64) {
+	if b := j.Spec.Batch; b != nil {
+		at, _ = strconv.ParseInt(b.Variables[TimeVariable], 10, 64) // 0 if it has none
+	}
+	return cmp.Or(at, j.CreatedAt.UnixNano())
 }
 
 // filesByNode returns the artifacts of an attempt by rank, and by their path on that node.
@@ -211,10 +219,10 @@ func (m *Merge) deriveState(ctx context.Context, j *entropy.Job, files map[strin
 	for name, file := range files {
 		e := Entry{Kind: tree.File, Path: name, SHA256: file.SHA256, Source: file}
 		if old := got[name]; old != nil {
-			e.inherit(old)
+			e.inherit(old, false)
 		}
 		if file.Replaces != "" {
-			e.replace(&Entry{Kind: tree.File, SHA256: file.Replaces})
+			e.replace(fromProject(Entry{Kind: tree.File, SHA256: file.Replaces}))
 		}
 		if !strings.HasPrefix(name, stateDir) {
 			s.Entries = append(s.Entries, e)

@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// Merge combines the directories that jobs and their nodes saved. A version replaces those from
-// which it descends. Any two others are in conflict: the one saved last wins, and contents are
-// never merged.
+// Merge combines the directories that jobs and their nodes saved. A write replaces those from
+// which it descends. Any two others are in conflict, whatever the file held before: the one saved
+// last wins, and contents are never merged.
 type Merge struct {
 	Store Store
 	// Notes say which files are missing.
@@ -22,7 +22,7 @@ type Merge struct {
 	// Members has the files of the nodes after the first, under their names as artifacts.
 	Members []Entry
 
-	versions  map[string]map[string]*Entry // by path and version
+	versions  map[string]map[string]*Entry // by path and mark
 	conflicts []string
 	equal     equalWrites
 	added     map[entropy.JobID]bool
@@ -37,17 +37,13 @@ func (m *Merge) addState(s *State) {
 		m.versions = map[string]map[string]*Entry{}
 	}
 	for _, e := range s.Entries {
-		m.equal.add(&e)
 		if m.versions[e.Path] == nil {
 			m.versions[e.Path] = map[string]*Entry{}
 		}
-		switch same := m.versions[e.Path][e.Version()]; {
-		case same == nil:
-			m.versions[e.Path][e.Version()] = &e
-		case byAge(same, &e) < 0:
-			e.replace(same)
-			*same = e
-		case !slices.Equal(same.Replaces, e.Replaces):
+		mark := e.Mark()
+		if same := m.versions[e.Path][mark]; same == nil {
+			m.versions[e.Path][mark] = &e
+		} else if !slices.Equal(same.Follows, e.Follows) { // it has won a conflict in one branch
 			same.replace(&e)
 		}
 	}
@@ -63,8 +59,9 @@ func appendNew(list []string, more ...string) []string {
 	return list
 }
 
+// byAge orders writes as they were saved. Among the nodes of one job, deletions come first.
 func byAge(a, b *Entry) int {
-	return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Modified, b.Modified), strings.Compare(a.Writer, b.Writer), strings.Compare(a.Version(), b.Version()))
+	return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Changed, b.Changed), strings.Compare(a.Writer, b.Writer), strings.Compare(a.Version(), b.Version()))
 }
 
 // Result returns the combined state, and the files that lost a conflict, with paths in [AsideDir].
@@ -73,6 +70,8 @@ func (m *Merge) Result() (s State, losers []Entry) {
 	for _, name := range slices.Sorted(maps.Keys(m.versions)) {
 		winner, others := resolve(m.versions[name])
 		s.Entries = append(s.Entries, winner)
+		m.equal.add(&winner, others)
+		others = slices.DeleteFunc(others, func(e Entry) bool { return e.Version() == winner.Version() })
 		if len(others) > 0 && len(s.Conflicts) < maxConflicts {
 			s.Conflicts = append(s.Conflicts, describeConflict(&winner, others))
 		} else if len(others) > 0 {
@@ -80,7 +79,7 @@ func (m *Merge) Result() (s State, losers []Entry) {
 		}
 		for _, e := range others {
 			if e.Path = e.AsidePath(); e.Kind == tree.File && m.versions[e.Path] == nil && entropy.LocalPath(e.Path) {
-				e.Authors = nil // of another path
+				e.Follows, e.Shipped = nil, nil // of another path
 				losers = append(losers, e)
 			}
 		}
@@ -104,31 +103,49 @@ func (e *Entry) AsidePath() string {
 // onNode separates the job and the rank in Entry.Writer.
 const onNode = " on node "
 
-// resolve chooses one of a path's versions, and returns those that it overwrites unseen.
-func resolve(versions map[string]*Entry) (winner Entry, others []Entry) {
-	all := slices.SortedFunc(maps.Values(versions), byAge)
-	replaced := map[*Entry]bool{}
+// unreplaced returns the writes from which no other descends.
+//
+// A project has no marks. Its file stands for the writes of that content before it was shipped.
+func unreplaced(all []*Entry) []*Entry {
+	followed, shipped := map[string]bool{}, map[string]int64{}
 	for _, e := range all {
-		for _, v := range e.Replaces {
-			// A file can return to an earlier content, and then each descends from the other.
-			if old := versions[v]; old != nil && old != e && (!old.Supersedes(e) || byAge(old, e) < 0) {
-				replaced[old] = true
+		for _, mark := range e.Follows {
+			followed[mark] = true
+		}
+		for version, at := range e.Shipped {
+			if version != e.Version() || !e.before(at) { // it cannot replace itself
+				shipped[version] = max(shipped[version], at)
 			}
 		}
 	}
-	last := all[len(all)-1]
-	rivals := slices.DeleteFunc(slices.Clone(all), func(e *Entry) bool { return replaced[e] })
+	return slices.DeleteFunc(slices.Clone(all), func(e *Entry) bool {
+		return followed[e.Mark()] || e.before(shipped[e.Version()])
+	})
+}
+
+// before reports whether e was written before a time, which may be 0.
+func (e *Entry) before(at int64) bool {
+	return at != 0 && (e.At.UnixNano() < at || e.Changed != 0 && e.Changed < at)
+}
+
+// resolve chooses one of a path's writes, and returns those that it overwrites unseen.
+func resolve(versions map[string]*Entry) (winner Entry, others []Entry) {
+	all := slices.SortedFunc(maps.Values(versions), byAge)
+	if len(all) == 1 {
+		return *all[0], nil
+	}
+	rivals := unreplaced(all)
+	if len(rivals) == 0 { // clocks disagree
+		rivals = all
+	}
+	var last *Entry
 	for _, last = range rivals {
 		if last.Kind == tree.Dir { // its files need it
 			break
 		}
 	}
 	winner = *last
-	for _, e := range slices.Backward(all) {
-		if e != last {
-			winner.replace(e)
-		}
-	}
+	winner.replace(all...)
 	for _, e := range rivals {
 		if e != last {
 			others = append(others, *e)
@@ -146,6 +163,11 @@ func describeConflict(winner *Entry, others []Entry) string {
 	}
 	text := fmt.Sprintf("conflict: %s has only the changes of job %s, and not those made in a separate copy by job %s",
 		winner.Path, winner.Writer, human.Some(writers, 3))
+	if winner.Kind == Gone {
+		text += "; it is deleted"
+	} else if !slices.ContainsFunc(others, func(e Entry) bool { return e.Kind != Gone }) {
+		text += ", which deleted it"
+	}
 	if len(kept) > 0 {
 		text += "; see " + human.Some(kept, 3)
 	}

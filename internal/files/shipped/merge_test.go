@@ -1,6 +1,8 @@
 package shipped
 
 import (
+	"maps"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,53 +12,87 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-func TestMerge(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		histories string // of one path, in the order of saving; each character is a version, x a deletion and d a directory
-		want      string // the winner, and the files that are kept aside
-		conflict  bool
-	}{
-		{"a chain", "01 012", "2", false},
-		{"a descendant that was saved earlier", "012 01", "2", false},
-		{"a chain of snapshots", "01 12 23", "3", false},
-		{"a return to an earlier content", "1 12 121", "1", false},
-		{"a cycle", "12 23 31", "1", false},
-		{"equal contents", "01 01", "1", true},
-		{"a deletion", "01 01x", "x", false},
-		{"rivals", "01 02 03", "312", true},
-		{"a change and a deletion", "01 0x", "x1", true},
-		{"a directory and a file", "d 1", "d1", true},
-	} {
-		var saved []Entry
-		for i, history := range strings.Fields(c.histories) {
-			var last *Entry
-			for _, v := range []byte(history) {
-				e := &Entry{Kind: tree.File, Path: "f", SHA256: string(v), At: time.Unix(int64(i), 0)}
-				if v == Gone || v == tree.Dir {
-					e.Kind = v
-				}
-				if last != nil {
-					e.inherit(last)
-				}
-				last = e
-			}
-			last.Writer = strconv.Itoa(i)
-			saved = append(saved, *last)
+// history makes random writes of one path, and knows which of them each has seen.
+type history struct {
+	*rand.Rand
+	now   int64
+	saved []Entry // Modified is the index
+	seen  []map[int64]bool
+}
+
+func (h *history) tick() int64 { h.now += int64(time.Second); return h.now }
+
+// write saves a write of 0, 1 or a deletion over old, which is the shipped file if it has no writer.
+func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) Entry {
+	e := Entry{Kind: tree.File, Path: "f", SHA256: strconv.Itoa(h.IntN(2)), Changed: h.tick(), Modified: int64(len(h.saved))}
+	if old.Kind != Gone && h.IntN(3) == 0 {
+		e.Kind, e.Changed = Gone, 0
+	}
+	e.inherit(old, true)
+	e.sign(strconv.Itoa(len(h.saved)), time.Unix(0, ended), shipped)
+	h.saved, h.seen = append(h.saved, e), append(h.seen, maps.Clone(seen))
+	return e
+}
+
+// join merges some of the writes, checks the result, and returns it with the writes that it stands for.
+func (h *history) join(t *testing.T, ids []int) (*Entry, map[int64]bool) {
+	t.Helper()
+	var m Merge
+	seen := map[int64]bool{}
+	for _, i := range ids {
+		m.addState(&State{Entries: h.saved[i : i+1]})
+		maps.Copy(seen, h.seen[i])
+	}
+	s, losers := m.Result()
+	winner, differ := &s.Entries[0], false
+	if seen[winner.Modified] {
+		t.Fatalf("of %v, write %s wins although it was replaced: %+v", ids, winner.Writer, h.saved)
+	}
+	for _, i := range ids {
+		e := h.saved[i]
+		lost := !seen[e.Modified] && e.Version() != winner.Version()
+		if kept := slices.ContainsFunc(losers, func(l Entry) bool { return l.Writer == e.Writer }); kept != (lost && e.Kind != Gone) {
+			t.Fatalf("of %v, write %d: lost %t, kept %t: %+v", ids, i, lost, kept, h.saved)
 		}
-		for range 2 { // the order of the dependencies does not matter
-			slices.Reverse(saved)
-			var m Merge
-			m.addState(&State{Entries: saved})
-			s, losers := m.Result()
-			got := ""
-			for _, e := range slices.Concat(s.Entries, losers) {
-				got += e.Version()
+		if lost && winner.Kind == Gone && e.At.Equal(winner.At) {
+			t.Fatalf("of %v, one node's deletion beats write %d: %+v", ids, i, h.saved)
+		}
+		differ, seen[e.Modified] = differ || lost, true
+	}
+	if differ != strings.Contains(strings.Join(s.Conflicts, ""), "has only") {
+		t.Fatalf("of %v, the conflicts are %q: %+v", ids, s.Conflicts, h.saved)
+	}
+	return winner, seen
+}
+
+func TestMergeFollowsWritesAndNotContents(t *testing.T) {
+	for seed := range uint64(2000) {
+		h := &history{Rand: rand.New(rand.NewPCG(seed, 0))}
+		submitted, project := h.tick(), fromProject(Entry{Kind: tree.File, SHA256: "0"})
+		end := func() int64 { return h.now + int64(5+h.IntN(9))*int64(time.Second) }
+		// The first job submits one of its own, before or after its write. Either may end first.
+		if parent := h.write(project, nil, submitted, end()); parent.Kind != Gone && h.IntN(3) > 0 {
+			h.write(fromProject(Entry{Kind: tree.File, SHA256: parent.SHA256}), map[int64]bool{0: true}, h.tick(), end())
+		} else {
+			h.write(fromProject(Entry{Kind: tree.File, SHA256: "1"}), nil, submitted, end())
+		}
+		for range 8 {
+			old, seen, ended := project, map[int64]bool{}, end()
+			if n := h.IntN(4); n > 0 {
+				old, seen = h.join(t, h.Perm(len(h.saved))[:min(n, len(h.saved))])
 			}
-			if got != c.want || len(s.Conflicts) > 0 != c.conflict {
-				t.Errorf("%s: got %s and %q, want %s", c.name, got, s.Conflicts, c.want)
+			for range 1 + h.IntN(2) { // nodes
+				h.write(old, seen, submitted, ended)
 			}
 		}
+	}
+}
+
+func TestDirectoryBeatsLaterFile(t *testing.T) {
+	var m Merge
+	m.addState(&State{Entries: []Entry{{Kind: tree.Dir, Path: "f", Writer: "1"}, {Kind: tree.File, Path: "f", Writer: "2", At: time.Unix(1, 0)}}})
+	if s, losers := m.Result(); s.Entries[0].Kind != tree.Dir || len(losers) != 1 || len(s.Conflicts) != 1 {
+		t.Errorf("got %+v and %+v", s, losers)
 	}
 }
 
@@ -65,7 +101,7 @@ func TestLongHistoryKeepsTheShippedVersion(t *testing.T) {
 	last := first
 	for i := range 3 * maxReplaced {
 		e := &Entry{Kind: tree.File, SHA256: strconv.Itoa(i)}
-		if e.inherit(last); !e.Supersedes(first) || !e.Supersedes(last) || len(e.Replaces) > maxReplaced {
+		if e.inherit(last, true); !e.Supersedes(first) || !e.Supersedes(last) || len(e.Replaces) > maxReplaced {
 			t.Fatalf("version %d replaces %v", i, e.Replaces)
 		}
 		last = e

@@ -13,6 +13,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -31,7 +32,7 @@ type State struct {
 	Conflicts []string `json:"conflicts,omitempty"`
 }
 
-// Entry is one version of a path.
+// Entry is one write of a path, or its deletion.
 type Entry struct {
 	Kind     byte   `json:"kind"`
 	Path     string `json:"path"`
@@ -39,10 +40,16 @@ type Entry struct {
 	Target   string `json:"target,omitempty"`   // of a link
 	Modified int64  `json:"modified,omitempty"` // Unix nanoseconds
 
-	// Replaces has the versions from which this one descends, the oldest first.
+	Changed int64 `json:"changed,omitempty"` // when it was written, in Unix nanoseconds; a job can set Modified, but not this
+	Same    bool  `json:"same,omitempty"`    // the write left the content as it was
+
+	// Follows has the marks of the writes from which this one descends, the oldest first.
+	Follows []string `json:"follows,omitempty"`
+	// Replaces has the earlier contents, to compare with the submitter's files, which have no marks.
 	Replaces []string `json:"replaces,omitempty"`
-	// Authors names the job that first wrote each of those. One from the project has none.
-	Authors map[string]string `json:"authors,omitempty"`
+	// Shipped has those of them that came with a project, and when it was shipped, in Unix nanoseconds.
+	// The time is zero in the state that this attempt saves.
+	Shipped map[string]int64 `json:"shipped,omitempty"`
 	// Writer names the job that wrote it, and At is when the control plane saw that attempt end.
 	// Both are zero in the state that this attempt saves.
 	Writer string    `json:"writer,omitempty"`
@@ -117,53 +124,77 @@ func (e *Entry) Version() string {
 // it does not take from its dependencies, because the submitter has fetched and then changed it.
 const DeclinedVariable = "SLURM_DECLINED_FILES"
 
-// Mark is a short name for one job's version of one path.
+// TimeVariable is the entry of a batch job's variables that says when another job shipped its directory,
+// in Unix nanoseconds. It is from the same clock as that job's Entry.Changed.
+const TimeVariable = "SLURM_SHIPPED_AT"
+
+// Mark identifies a write. The time distinguishes attempts, and jobs of different control planes.
 func (e *Entry) Mark() string {
-	return tree.Sum([]byte(e.Writer + "/" + e.Version() + "/" + e.Path))[:11]
+	return tree.Sum(fmt.Appendln(nil, e.Writer, e.At.UnixMilli(), e.Version(), e.Path))[:11]
 }
 
-// Supersedes reports whether e descends from another version.
+// Supersedes reports whether e descends from the content of a submitter's file.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 
-// replace records that e descends from old. A long history loses its middle.
-func (e *Entry) replace(old *Entry) {
-	var all []string
-	for _, v := range slices.Concat(old.Replaces, []string{old.Version()}, e.Replaces) {
-		if !slices.Contains(all, v) {
-			all = append(all, v)
+// replace records that e descends from other entries, the oldest first, and from all that they do.
+func (e *Entry) replace(olds ...*Entry) {
+	var follows, replaces []string
+	shipped, self := map[string]int64{}, e.Mark()
+	for _, old := range append(slices.Clip(olds), e) {
+		follows, replaces = append(follows, old.Follows...), append(replaces, old.Replaces...)
+		for version, at := range old.Shipped {
+			shipped[version] = max(shipped[version], at)
+		}
+		if old != e {
+			replaces = append(replaces, old.Version())
+		}
+		if mark := old.Mark(); old.Writer != "" && mark != self {
+			follows = append(follows, mark)
 		}
 	}
-	all = slices.Delete(all, 1, 1+max(0, len(all)-maxReplaced))
-	authors := map[string]string{}
-	for _, v := range all {
-		if author := cmp.Or(old.author(v), e.author(v)); author != "" {
-			authors[v] = author
+	e.Follows, e.Replaces, e.Shipped = shorten(follows), shorten(replaces), shipped
+	maps.DeleteFunc(shipped, func(version string, _ int64) bool { return !slices.Contains(e.Replaces, version) })
+}
+
+// shorten removes repetitions from a history, and the middle of a long one.
+func shorten(history []string) (short []string) {
+	seen := map[string]bool{}
+	for _, v := range history {
+		if !seen[v] {
+			seen[v], short = true, append(short, v)
 		}
 	}
-	e.Replaces, e.Authors = all, authors
+	if extra := len(short) - maxReplaced; extra > 0 {
+		return slices.Delete(short, 1, 1+extra)
+	}
+	return short
 }
 
-// author returns the job that first wrote a version in the history of e, or "".
-func (e *Entry) author(version string) string {
-	if version == e.Version() && !e.Supersedes(e) {
-		return e.Writer
+// inherit relates e to the entry that its job started with, and reports whether it is a new write.
+// Touched says that the job wrote it even if the content is the same.
+func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
+	if e.Same = e.Version() == old.Version(); e.Same && !touched {
+		source := e.Source
+		*e = *old
+		e.Source = source
+		return false
 	}
-	return e.Authors[version]
+	e.replace(old)
+	return true
 }
 
-// inherit relates e to the version that its job started with. It reports whether the job changed it.
-func (e *Entry) inherit(old *Entry) (changed bool) {
-	if e.Version() != old.Version() {
-		e.replace(old)
-		return true
+// fromProject returns a project's entry as the start of a history.
+func fromProject(e Entry) *Entry {
+	e.Shipped = map[string]int64{e.Version(): 0}
+	return &e
+}
+
+// sign completes an entry that an attempt wrote with what its worker does not know.
+func (e *Entry) sign(writer string, ended time.Time, shipped int64) {
+	e.Writer, e.At = writer, ended
+	for version, at := range e.Shipped {
+		e.Shipped[version] = cmp.Or(at, shipped)
 	}
-	e.Replaces, e.Authors = old.Replaces, old.Authors
-	if changed = e.Kind == tree.File && e.Modified != 0 && e.Modified != old.Modified; changed {
-		e.replace(old)
-	} else if old.Writer != "" {
-		e.Writer, e.At = old.Writer, old.At
-	}
-	return changed
 }
 
 // Index has entries by path.

@@ -130,6 +130,9 @@ func mayConflict(jobs []*entropy.Job) bool {
 			if sum, seen := sums[file.Name]; seen && (sum != file.SHA256 || !shipped.IsCache(file.Name)) || j.Spec.Nodes != nil {
 				return true
 			}
+			if file.Replaces != "" || len(j.Spec.After) > 0 { // another member may have deleted it
+				return true
+			}
 			sums[file.Name] = file.SHA256
 		}
 	}

@@ -11,12 +11,14 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -215,6 +217,9 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 	if why = cli.Printable(why); spec.Project == nil {
 		options := submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep})
 		_, options.NoIgnoreFiles = lastingPath(b.outer, b.dir) // what they match there is the outer job's work
+		if options.NoIgnoreFiles {
+			spec.Batch.Variables[shipped.TimeVariable] = strconv.FormatInt(b.a.Now().UnixNano(), 10)
+		}
 		s, err := snapshot.Project(ctx, b.dir, options)
 		if err == nil {
 			if _, size := s.Totals(); size > maxUnasked && why != "" && !options.NoIgnoreFiles {
