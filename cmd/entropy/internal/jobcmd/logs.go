@@ -92,7 +92,7 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 
 // noteFailedStart says why a job has no output if it failed before it started.
 func noteFailedStart(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) {
-	if j, err := service.Job(ctx, id); err == nil && j.State == entropy.Failed && j.LastAcked == "" && j.Message != "" {
+	if j, err := service.Job(ctx, id); err == nil && j.State == entropy.Failed && j.StartedAt == nil && j.Message != "" {
 		a.Notef("job %s failed before it started: %s", cli.JobRef(j), cli.Printable(j.Message))
 	}
 }
