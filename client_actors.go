@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 var (
@@ -63,7 +65,11 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	setInt(q, "limit", int64(m.Limit))
 	m.Wait = min(m.Wait, MaxWait)
 	setWait(q, m.Wait)
-	return fetch[MailPage](ctx, c, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, wait: m.Wait})
+	header := http.Header{}
+	if m.Timeout != nil { // earlier releases refuse an unknown parameter
+		header.Set(childkey.TimeoutHeader, max(*m.Timeout, 0).String())
+	}
+	return fetch[MailPage](ctx, c, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, header: header, wait: m.Wait})
 }
 
 func replyPath(id JobID, number uint64) string {

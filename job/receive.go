@@ -22,7 +22,8 @@ func WhileChildren(q *entropy.MailQuery) { q.WhileChildren = true }
 // Ends makes [Receive] also yield the end of each child, in one order with the messages.
 func Ends(q *entropy.MailQuery) { q.Ends = new(uint64) }
 
-// Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep].
+// Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep]. If a child or
+// timer follows, a retry ends its loop at the same place, which the deadline of a context does not ensure.
 func Idle(d time.Duration) ReceiveOption { return func(q *entropy.MailQuery) { q.Wait = d } }
 
 // After starts [Receive] after the message with a number, such as the one saved with a checkpoint.
@@ -70,12 +71,17 @@ func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []Rec
 		in := r.newReceiver(s, options)
 		defer in.confirm(ctx)
 		for idle, since := in.query.Wait, time.Now(); ; {
-			page, err := in.next(ctx, max(0, min(idle-time.Since(since), entropy.MaxWait/2)))
+			left := max(0, idle-time.Since(since))
+			if idle != math.MaxInt64 {
+				in.query.Timeout = &left
+			}
+			wait := min(left, entropy.MaxWait/2)
+			page, err := in.next(ctx, wait)
 			if err = cmp.Or(context.Cause(ctx), err); err != nil {
 				yield(entropy.Mail{}, err)
 				return
 			}
-			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || time.Since(since) >= idle) {
+			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || page.TimedOut || wait == left && time.Since(since) >= idle) {
 				return
 			}
 			for _, mail := range page.Messages {

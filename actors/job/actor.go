@@ -95,6 +95,7 @@ type Actor struct {
 	claims  *claims.Table // likewise
 	// delivered is the last message that the running attempt may have received; nil: unknown.
 	delivered *uint64
+	timeouts  *claims.Timeouts // nil until it is needed
 
 	unsure bool // the state could not be read or its last change is unknown: stay, and look again
 }
@@ -121,6 +122,10 @@ func (a *Actor) Receive(c *es.Context) {
 		a.onMail(c, m)
 	case *claims.Claim:
 		a.onClaim(c, m)
+	case claims.Received:
+		a.onReceived(m)
+	case *claims.Replay:
+		c.Reply(a.onReplay(c, m))
 	case *es.Resumed:
 		a.onAppended(c, m.Err)
 	case *Offer:

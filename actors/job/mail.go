@@ -107,6 +107,9 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 		if a.claims != nil {
 			a.claims.Apply(&events[i])
 		}
+		if a.timeouts != nil {
+			a.timeouts.Apply(&events[i])
+		}
 		if events[i].Type == entropy.JobStarted && a.job.Spec.Actor {
 			a.delivered = new(uint64)
 		} else if events[i].Type == entropy.JobReattached {

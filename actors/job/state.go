@@ -48,7 +48,9 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 		c.Reply(nil, err)
 		return
 	}
-	m.Replays = a.delivered != nil
+	if m.Replays = a.delivered != nil; a.timeouts != nil {
+		m.Timeouts = *a.timeouts
+	}
 	names, cmd := a.claims.Claim(a.job, m, *cmp.Or(a.delivered, new(a.job.Mail().Last)))
 	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, _ *Outcome, err error) {
 		if err != nil {
@@ -56,6 +58,20 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 		}
 		c.Reply(names, err)
 	}})
+}
+
+func (a *Actor) onReceived(m claims.Received) {
+	if m.Assignment == a.assignment {
+		a.timeouts = cmp.Or(a.timeouts, new(claims.Timeouts))
+		a.timeouts.Add(m)
+	}
+}
+
+func (a *Actor) onReplay(c *es.Context, m *claims.Replay) (claims.Replayed, error) {
+	if err := a.prepareClaims(c, m.Assignment); err != nil {
+		return claims.Replayed{}, err
+	}
+	return a.claims.Replay(a.job, m), nil
 }
 
 // informSave completes a save with what the indexes know.

@@ -66,6 +66,8 @@ type MailQuery struct {
 	Ends *uint64
 	// Confirm asks for nothing. It only reports the messages through After as read.
 	Confirm bool
+	// Timeout is how much longer the actor waits in all, which may exceed Wait; nil means no limit.
+	Timeout *time.Duration
 }
 
 // MailPage is a run of messages. Only rejected ones are left out.
@@ -74,6 +76,8 @@ type MailPage struct {
 	// Children counts the job's unfinished children just before the messages were read. If it is
 	// 0 and there are no messages, all that the children have sent was in earlier pages.
 	Children int `json:"children"`
+	// TimedOut tells the actor to stop waiting, because an earlier attempt reached its timeout here.
+	TimedOut bool `json:"timed_out,omitempty"`
 }
 
 // MailReply is the reply to a message.

@@ -5,8 +5,10 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // withActors passes the job that the path names to a handler that needs Config.Actors.
@@ -55,6 +57,13 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 	}
 	if r.URL.Query().Has("ends") {
 		m.Ends = new(uint64(q.number("ends", 0, math.MaxInt64)))
+	}
+	if text := r.Header.Get(childkey.TimeoutHeader); text != "" {
+		timeout, err := time.ParseDuration(text)
+		if err != nil {
+			return entropy.Errorf(entropy.CodeInvalid, "the header %s must be a duration such as 10s", childkey.TimeoutHeader)
+		}
+		m.Timeout = &timeout
 	}
 	if err := q.err(); err != nil {
 		return err

@@ -29,6 +29,9 @@ const (
 // but a retry that has another one for the work gets the same child.
 const Unique = "~"
 
+// exact is the prefix of work whose name the programmer chose.
+const exact = "="
+
 // Request asks for one name.
 type Request struct {
 	Name  string        // proposed by the client, and the same in a repeat of the call
@@ -44,6 +47,7 @@ type Claim struct {
 	Refused    []string             // names to forget
 	Existing   []entropy.ChildClaim // the children that the actor had before its first claim
 	Replays    bool                 // the attempt is known to have asked for none of them yet
+	Timeouts   Timeouts             // that have led to the requests
 }
 
 // Send passes the claim to the actor that makes a call.
@@ -81,6 +85,8 @@ type Table struct {
 	held    map[string]*claim   // by the attempt's request
 	free    map[string][]*claim // of earlier attempts, the oldest first, by work and by request; some may be held by now
 
+	timeouts []*claim // those of them that followed a timeout, the oldest first
+
 	newMail uint64 // the first message that no earlier attempt can have received; 0: none
 }
 
@@ -90,6 +96,7 @@ type claim struct {
 	held      bool
 	inherited bool
 	asked     string // the work for which the attempt holds it
+	replayed  int    // how many of its timeouts the attempt has got
 }
 
 // New returns an empty table.
@@ -100,9 +107,11 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	if t.attempt == attempt {
 		return
 	}
-	t.attempt, t.held, t.free = attempt, map[string]*claim{}, map[string][]*claim{}
+	t.attempt, t.held, t.free, t.timeouts = attempt, map[string]*claim{}, map[string][]*claim{}, nil
 	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
-		c.held, c.inherited = false, true
+		if c.held, c.inherited, c.replayed = false, true, 0; c.Timeouts > 0 {
+			t.timeouts = append(t.timeouts, c)
+		}
 		if strings.HasPrefix(c.Work, Unique) { // only the newest period may stand in for another
 			delete(t.free, c.Work)
 		}
@@ -120,9 +129,10 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
 	case e.Type == entropy.JobStarted:
 		t.newMail = 0
-	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed: // what follows is no retry, so its period counts
+	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
+		// What follows is no retry: it waits anew, and its period counts.
 		for _, c := range t.all {
-			if strings.HasPrefix(c.Work, Unique) {
+			if c.Timeouts = 0; strings.HasPrefix(c.Work, Unique) {
 				c.Work = ""
 			}
 		}
@@ -163,6 +173,7 @@ func (t *Table) closeCausedBy(message uint64) {
 func (t *Table) note(x entropy.ChildClaim) {
 	c := t.all[x.Name]
 	if c == nil {
+		t.noteNew(x)
 		c = &claim{ChildClaim: x, order: t.made}
 		t.all[x.Name], t.made = c, t.made+1
 		if x.Free {
@@ -174,6 +185,9 @@ func (t *Table) note(x entropy.ChildClaim) {
 			c.Work = x.Work
 		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
+		if x.Timeouts > 0 { // a save may have closed the claim that had them
+			c.Timeouts, c.Last, c.Ends, c.Childless = x.Timeouts, x.Last, x.Ends, x.Childless
+		}
 	}
 	if x.Request == "" {
 		delete(t.all, c.Name)
@@ -208,7 +222,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	anyClosed := j.ActorRecord().Saved > 0 || j.ActorRecord().Rejected > 0
 	for i, r := range m.Requests {
 		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // no request without a name may match it
-			r.Work = "=" + r.Work
+			r.Work = exact + r.Work
 		}
 		c := t.find(r)
 		switch {
@@ -220,7 +234,8 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name, Message: j.ActorRecord().Handling, Last: delivered})
+			record(m.Timeouts.addTo(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name,
+				Message: j.ActorRecord().Handling, Last: delivered}))
 		}
 	}
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans

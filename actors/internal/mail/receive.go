@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/claims"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -33,19 +34,54 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 		ends = func() ([]end, error) { return s.cfg.Ends.after(ctx, actor, max(*q.Ends, actor.ActorRecord().Ends)) }
 		keys = append(keys, endsKey(q.JobID))
 	}
-	err = s.await(ctx, q.Wait, func() (bool, error) {
+	var j *entropy.Job
+	result := claims.Received{Assignment: entropy.AssignmentID(who.Token)}
+	err = s.await(ctx, q.Wait, func() (_ bool, err error) {
 		page.Children, _ = s.cfg.Unfinished(q.JobID) // first: a child sends before it ends
-		j, history, err := s.history(ctx, q.JobID, find, ends)
+		j, page.Messages, err = s.history(ctx, q.JobID, find, ends)
 		if err == nil && who.Role == entropy.RoleJob {
-			history, err = s.deliver(ctx, j, entropy.AssignmentID(who.Token), history)
+			if result.Timeout, err = s.replay(ctx, j, result.Assignment, q, &page); err == nil {
+				page.Messages, err = s.deliver(ctx, j, result.Assignment, page.Messages)
+			}
 		}
-		if err != nil {
-			return false, err
-		}
-		page.Messages = history
-		return len(history) > 0 || j.State.Terminal() || q.WhileChildren && page.Children == 0, nil
+		return err == nil && (len(page.Messages) > 0 || j.State.Terminal() || page.TimedOut || q.WhileChildren && page.Children == 0), err
 	}, keys...)
-	return page, err
+	if err != nil {
+		return entropy.MailPage{}, err
+	}
+	if result.Timeout = cmp.Or(result.Timeout, timeoutOf(j, q, &page)); who.Role == entropy.RoleJob && (result.Timeout != nil || len(page.Messages) > 0) {
+		s.cfg.Jobs.Tell(string(q.JobID), result)
+	}
+	return page, nil
+}
+
+// timeoutOf returns the position at which a page ends the actor's wait without a message, or nil.
+func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *entropy.ChildClaim {
+	at := &entropy.ChildClaim{Last: j.Mail().Last, Childless: q.WhileChildren && page.Children == 0}
+	if len(page.Messages) > 0 || !at.Childless && (q.Timeout == nil || *q.Timeout > q.Wait) {
+		return nil
+	}
+	if q.Ends != nil {
+		at.Ends = new(max(*q.Ends, j.ActorRecord().Ends))
+	}
+	return at
+}
+
+// replay cuts a page where an earlier attempt timed out. It returns that timeout if nothing precedes it.
+func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, q entropy.MailQuery, page *entropy.MailPage) (*entropy.ChildClaim, error) {
+	if j.ActorRecord().Unclaimed == 0 || q.Timeout == nil && !q.WhileChildren {
+		return nil, nil
+	}
+	v, err := s.cfg.Jobs.Ask(ctx, string(j.ID), &claims.Replay{Assignment: attempt, Query: q, Messages: page.Messages}).Await(ctx)
+	r, _ := v.(claims.Replayed)
+	switch page.Messages = append([]entropy.Mail{}, r.Messages...); {
+	case r.Timeout == nil:
+	case r.Timeout.Childless:
+		page.Children = 0
+	default: // a child was unfinished then, if the query asked
+		page.TimedOut, page.Children = true, max(page.Children, 1)
+	}
+	return r.Timeout, err
 }
 
 // checkEnd refuses the position of a child's end that a restore has lost, because new ends may precede it.

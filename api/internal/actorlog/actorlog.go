@@ -68,4 +68,8 @@ type ChildClaim struct {
 	Message uint64 `json:"message,omitempty"` // ActorRecord.Handling at the request
 	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
 	Free    bool   `json:"free,omitempty"`    // no request holds it: the child is from a release that made no claims
+
+	Timeouts  int     `json:"timeouts,omitempty"`  // how often a receive had ended without a message after Last
+	Ends      *uint64 `json:"ends,omitempty"`      // the last child's end before that; nil if it asked for none
+	Childless bool    `json:"childless,omitempty"` // it ended because all children had
 }

@@ -81,11 +81,13 @@ class Actor:
             while True:
                 if self._received != seen:
                     position = seen = self._received
-                wait = max(0.0, min(since + min(limit, rest) - time.monotonic(), WAIT))
+                left = max(0.0, since + min(limit, rest) - time.monotonic())
+                wait = min(left, WAIT)
+                header = {"Entropy-Receive-Timeout": f"{min(left, 1e9):.3f}s"} if left < float("inf") else None
                 query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None,
                          "ends": self._ends if ends else None}
                 try:
-                    page = self.client.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait)
+                    page = self.client.transport.call("GET", route("/v1/jobs/{}/messages", self.id), query=query, wait=wait, extra=header)
                 except Conflict:
                     if self._received == seen:
                         raise
@@ -98,9 +100,11 @@ class Actor:
                         yield Message(self, info)
                 if page["messages"]:
                     since = time.monotonic()
-                elif while_children and not page["children"] or time.monotonic() >= since + rest:
+                elif while_children and not page["children"]:
                     return
-                elif time.monotonic() >= since + limit:
+                elif page.get("timed_out") or wait == left and time.monotonic() >= since + min(limit, rest):
+                    if rest <= limit:
+                        return
                     raise TimeoutError(f"no message arrived within {limit:g} s")
         finally:
             self._confirm()

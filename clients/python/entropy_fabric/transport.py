@@ -72,12 +72,13 @@ class Transport:
         self._met = False  # whether the control plane has ever answered
 
     def call(self, method: str, path: str, body: Any = None, query: Optional[Mapping[str, Any]] = None,
-             wait: float = 0, patience: Optional[float] = None) -> Any:
+             wait: float = 0, patience: Optional[float] = None, extra: Optional[Mapping[str, str]] = None) -> Any:
         """Makes a call whose repetition is harmless, and returns its answer. While the control
         plane is away the call is repeated for up to ``patience`` seconds."""
         data = None if body is None else encode(body)
         limit = REQUEST_TIMEOUT + wait + len(data or b"") / 65536
         headers = {"Content-Type": "application/json"} if data is not None else {}
+        headers.update(extra or {})
 
         def once() -> Any:
             with self.open(method, path, data, query, headers, limit) as answer:

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ var errUnchanged = errors.New("the counter stays as it is")
 // receiveNext prints one message, and moves the attempt's position to it. It waits without the
 // position's lock, which reply needs, and so starts over if another command has moved the position.
 func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
-	chosen := q.After != nil
+	chosen, end := q.After != nil, time.Now().Add(timeout)
 	err := poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
 		for q.Wait = wait; ; q.Wait = 0 {
 			if !chosen {
@@ -95,12 +96,12 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 					return false, err
 				}
 			}
+			if timeout > 0 {
+				q.Timeout = new(time.Until(end))
+			}
 			page, err := s.Receive(ctx, q)
 			if err != nil || len(page.Messages) == 0 {
-				if err == nil && q.WhileChildren && page.Children == 0 {
-					err = errNoMoreMail
-				}
-				return false, err
+				return false, cmp.Or(err, endOfWait(&q, &page))
 			}
 			if err = takeMail(ctx, a, s, &q, &page.Messages[0], chosen); !errors.Is(err, errUnchanged) {
 				return true, err
@@ -114,6 +115,17 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 		return cli.Outcome{Code: cli.ExitNotFound}
 	}
 	return err
+}
+
+// endOfWait returns why an empty page ends the wait, or nil.
+func endOfWait(q *entropy.MailQuery, page *entropy.MailPage) error {
+	switch {
+	case page.TimedOut:
+		return errPollTimeout
+	case q.WhileChildren && page.Children == 0:
+		return errNoMoreMail
+	}
+	return nil
 }
 
 // takeMail prints the answer to a query, and moves the attempt's position to it. It returns
