@@ -26,9 +26,10 @@ const (
 // directory works out what the copy of a batch job starts with.
 type directory struct {
 	*Service
-	job   *entropy.Job
-	merge shipped.Merge
-	start shipped.Start
+	job     *entropy.Job
+	merge   shipped.Merge
+	start   shipped.Start
+	earlier []string // the hashes of the projects that the user shipped with its dependencies
 }
 
 // batchResults returns the files of an earlier attempt of a batch job, or else those of its dependencies.
@@ -90,6 +91,9 @@ func (d *directory) addDependencies(ctx context.Context) error {
 			}
 			if shipped.RanInPlace(up) && up.FinishedAt != nil && up.FinishedAt.After(d.job.CreatedAt) {
 				unseen, d.start.InPlace = up, true
+			}
+			if p := up.Spec.Project; p != nil && up.Parent() == "" && !slices.Contains(d.earlier, p.SHA256) {
+				d.earlier = append(d.earlier, p.SHA256)
 			}
 			saved, _ := shipped.LastSaved(up)
 			d.start.InCopy = d.start.InCopy || saved != nil
@@ -213,7 +217,32 @@ func (d *directory) yieldToProject() error {
 		d.start.Notes = append(d.start.Notes, "the submitted version is used, and not that of an earlier job, for "+human.Some(changed, 5))
 	}
 	d.reportUnseen(unseen)
+	d.reportDeleted(project)
 	return nil
+}
+
+// reportDeleted makes a conflict of the files that a job changed and the submitter deleted without fetching them.
+func (d *directory) reportDeleted(project shipped.Index) {
+	earlier := shipped.Index{}
+	for _, sum := range d.earlier {
+		if sum == d.job.Spec.Project.SHA256 {
+			continue
+		}
+		if manifest, err := tree.Stored(d.store, sum); err == nil { // the job can run without it
+			earlier.AddTree(manifest)
+		}
+	}
+	var names []string
+	for _, e := range d.start.Entries {
+		if e.Kind == tree.File && earlier[e.Path] != nil && project[e.Path] == nil {
+			names = append(names, fmt.Sprintf("%s (job %s)", e.Path, e.Writer))
+		}
+	}
+	if len(names) > 0 {
+		d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
+			"conflict: job %s gets %s, which the submitted directory no longer has; to start without a job's file, fetch it and then delete it",
+			shipped.Name(d.job), human.Some(names, 5)))
+	}
 }
 
 // reportUnseen makes a conflict of the files that the project overrides although the submitter may not have seen them.

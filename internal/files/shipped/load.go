@@ -143,7 +143,7 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 			}
 			if rank > 0 && e.Source != nil {
 				own := *e
-				own.Path, own.Writer = e.Source.Name, Name(j)
+				own.Path, own.Writer, own.member = e.Source.Name, Name(j), true
 				m.Members = append(m.Members, own)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -56,6 +57,7 @@ type Entry struct {
 	At     time.Time `json:"at,omitzero"`
 
 	Source *Source `json:"-"` // of a file in a [Merge]
+	member bool    // it is one of Merge.Members
 }
 
 // Source is the artifact that has a file's content.
@@ -96,6 +98,13 @@ func Saved(c *entropy.Completion) bool {
 
 // AsideDir returns the directory for the files of a job that cannot take their own place.
 func AsideDir(job string) string { return "slurm-" + job + ".files" }
+
+// IsCopy reports whether e is an extra copy of a file: one of Merge.Members, or in an [AsideDir].
+func (e *Entry) IsCopy() bool {
+	dir, _, _ := strings.Cut(e.Path, "/")
+	aside, _ := path.Match(AsideDir("*"), dir) // the pattern is valid
+	return e.Kind == tree.File && (e.member || aside)
+}
 
 // readState decodes a state that a job may have tampered with. CodeInvalid.
 func readState(r io.Reader) (s State, err error) {

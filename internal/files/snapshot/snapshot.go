@@ -37,6 +37,8 @@ type Options struct {
 	JobOutput []fs.FileInfo
 	// NoIgnoreFiles includes what the ignore files of a project exclude.
 	NoIgnoreFiles bool
+	// Omit has the paths of files to leave out. A directory with nothing else is left out too.
+	Omit map[string]bool
 
 	limit int // of entries, for tests
 }

@@ -30,6 +30,7 @@ type walker struct {
 	undecided []string // links that leave the project
 	inner     []string // paths of the links that stay inside
 	chosen    map[string]bool
+	omitted   int // see Options.Omit
 }
 
 // place is a directory being listed.
@@ -71,6 +72,9 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 		return nil
 	}
 	switch {
+	case w.options.Omit[name]:
+		w.omitted++
+		return nil
 	case !utf8.ValidString(name):
 		return NotUTF8(local)
 	case !entropy.LocalPath(name):
@@ -81,8 +85,13 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	case isLink:
 		return w.visitLink(at, local, name)
 	case d.IsDir():
+		n, omitted := len(w.sources), w.omitted
 		w.add(tree.Entry{Kind: tree.Dir, Path: name}, source{})
-		return w.walk(place{local, name + "/", at.rules, at.root, at.rootPath})
+		err := w.walk(place{local, name + "/", at.rules, at.root, at.rootPath})
+		if w.omitted > omitted && len(w.sources) == n+1 {
+			w.manifest.Entries, w.sources = w.manifest.Entries[:n], w.sources[:n]
+		}
+		return err
 	}
 	return w.addFile(local, name)
 }

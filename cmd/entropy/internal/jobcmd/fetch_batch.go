@@ -47,12 +47,14 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
 	a := store.a
 	var files, others, placed []shipped.Entry
-	var aside []string
+	var aside, kept []string
 	taken := map[string]bool{}
 	for _, e := range entries {
 		local := localEntry(ctx, dir, e.Path)
 		switch {
 		case taken[e.Path]:
+		case e.Kind == shipped.Gone && local != nil:
+			placed, kept = append(placed, e), append(kept, e.Path)
 		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
 			placed = append(placed, e)
 		case e.Kind == tree.Link && !staysInside(&e): // the job's notes name it
@@ -65,11 +67,15 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 		case e.Kind == tree.File:
 			moved := e
 			moved.Path = e.AsidePath()
-			files, aside = append(files, moved), append(aside, e.Path, moved.Path)
+			files, placed, aside = append(files, moved), append(placed, moved), append(aside, e.Path, moved.Path)
 		case e.Kind == tree.Link:
 			a.Notef("warning: %s was not replaced by the job's link to %s", cli.Printable(e.Path), cli.Printable(e.Target))
 		}
 		taken[e.Path] = true
+	}
+	if len(kept) > 0 {
+		a.Notef("warning: job %s or its chain deleted %s; a fetch deletes nothing, so remove your copies before another job uses them",
+			ref, cli.Printable(human.Some(kept, 5)))
 	}
 	if len(aside) > 0 {
 		a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; see %s",
@@ -80,7 +86,7 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 	}
 	record, err := readFetchRecord(dir)
 	if placed = slices.DeleteFunc(placed, record.has); err == nil {
-		err = record.add(ctx, placed)
+		err = record.add(placed)
 	}
 	if err != nil {
 		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)

@@ -1,14 +1,15 @@
 package jobcmd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -17,19 +18,26 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// fetchRecord lists the entries that were fetched to their own place in one directory. Its file is in
+// fetchRecord lists the entries that were fetched to one directory. Its file is in
 // the user's cache, and is only appended to, so that several commands can fetch at once.
 type fetchRecord struct {
 	dir, file string
-	left      map[string]string // by fetchKey, the localVersion that the fetch left
+	entries   map[string]fetched // by mark
+	local     map[string]string  // see version
 }
 
-// fetchKey identifies an entry. The time distinguishes attempts, and jobs of different control planes.
-func fetchKey(e *shipped.Entry) string { return e.Mark() + strconv.FormatInt(e.At.UnixMilli(), 36) }
+// fetched is one line of a fetchRecord.
+type fetched struct {
+	Mark string `json:"mark"`
+	Path string `json:"path"`
+	Left string `json:"left"`           // the version that the fetch left; with Gone, its time
+	Gone bool   `json:"gone,omitempty"` // the job deleted it
+	Copy bool   `json:"copy,omitempty"` // it is in member-N or in shipped.AsideDir
+}
 
 // readFetchRecord returns the record of a directory. With an error, the record is empty.
 func readFetchRecord(dir string) (*fetchRecord, error) {
-	r := &fetchRecord{dir: dir, left: map[string]string{}}
+	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}}
 	cache, err := os.UserCacheDir()
 	abs, absErr := filepath.Abs(dir)
 	resolved, linkErr := filepath.EvalSymlinks(abs)
@@ -42,25 +50,30 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 	if err != nil && !os.IsNotExist(err) {
 		return r, err
 	}
-	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) == 2 && strings.HasSuffix(line, "\n") {
-			r.left[words[0]] = words[1]
+	for line := range bytes.Lines(text) {
+		var f fetched
+		if json.Unmarshal(line, &f) == nil {
+			r.entries[f.Mark] = f
 		}
 	}
 	return r, nil
 }
 
-func (r *fetchRecord) has(e shipped.Entry) bool { return r.left[fetchKey(&e)] != "" }
+func (r *fetchRecord) has(e shipped.Entry) bool { return r.entries[e.Mark()].Mark != "" }
 
 // add records entries that have just been fetched.
-func (r *fetchRecord) add(ctx context.Context, entries []shipped.Entry) error {
+func (r *fetchRecord) add(entries []shipped.Entry) error {
 	var text []byte
 	for _, e := range entries {
-		left := e.Version()
-		if e.Kind == shipped.Gone {
-			left = r.localVersion(ctx, &e)
+		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy()}
+		if f.Gone {
+			f.Left = r.modified(e.Path)
 		}
-		text = fmt.Appendln(text, fetchKey(&e), left)
+		line, err := json.Marshal(f)
+		if err != nil {
+			return err
+		}
+		text = append(append(text, line...), '\n')
 	}
 	if err := os.MkdirAll(filepath.Dir(r.file), 0o700); err != nil {
 		return err
@@ -73,35 +86,60 @@ func (r *fetchRecord) add(ctx context.Context, entries []shipped.Entry) error {
 	return cmp.Or(err, f.Close())
 }
 
-// localVersion identifies what the directory has at an entry's path. A fetch leaves a file that the
-// job deleted, so only its time shows that the user has made it again.
-func (r *fetchRecord) localVersion(ctx context.Context, e *shipped.Entry) string {
-	if e.Kind != shipped.Gone {
-		if local := localEntry(ctx, r.dir, e.Path); local != nil {
-			return local.Version()
+// modified returns the time of a local file, or "" if there is none.
+func (r *fetchRecord) modified(name string) string {
+	info, err := os.Lstat(filepath.Join(r.dir, filepath.FromSlash(name)))
+	if err != nil {
+		return ""
+	}
+	return strconv.FormatInt(info.ModTime().UnixNano(), 36)
+}
+
+// version returns the version of a local file, or "" if there is none. It reads each file once.
+func (r *fetchRecord) version(ctx context.Context, name string) string {
+	if r.local[name] == "" {
+		if e := localEntry(ctx, r.dir, name); e != nil {
+			r.local[name] = e.Version()
 		}
-	} else if info, err := os.Lstat(filepath.Join(r.dir, filepath.FromSlash(e.Path))); err == nil {
-		return strconv.FormatInt(info.ModTime().UnixNano(), 36)
 	}
-	return string(shipped.Gone)
+	return r.local[name]
 }
 
-// changed reports whether an entry was fetched, and the user has put something else in its place or deleted it.
-func (r *fetchRecord) changed(ctx context.Context, e shipped.Entry) bool {
-	if !r.has(e) {
-		return false
+// changed reports whether the user has put something else in an entry's place, or deleted it.
+func (r *fetchRecord) changed(ctx context.Context, f fetched) bool {
+	if f.Gone { // a fetch leaves the file, so only its time shows that the user has made it again
+		now := r.modified(f.Path)
+		return now != "" && now != f.Left
 	}
-	now := r.localVersion(ctx, &e)
-	return now != e.Version() && now != r.left[fetchKey(&e)]
+	return r.version(ctx, f.Path) != f.Left
 }
 
-// ChangedSinceFetch returns the entries that a batch job passes on so far, and that the user has
-// fetched to dir and then changed or deleted.
-func ChangedSinceFetch(ctx context.Context, a *cli.App, j *entropy.Job, dir string) ([]shipped.Entry, error) {
+// FetchedCopies returns the paths of the extra copies that fetches have made in dir, if they are unchanged.
+func FetchedCopies(ctx context.Context, dir string) map[string]bool {
 	record, _ := readFetchRecord(dir) // a fetch warns if it cannot use the record
-	if len(record.left) == 0 {
-		return nil, nil
+	paths := map[string]bool{}
+	for _, f := range record.entries {
+		if f.Copy && !record.changed(ctx, f) {
+			paths[f.Path] = true
+		}
 	}
+	return paths
+}
+
+// ChangedSinceFetch returns the sorted marks of the entries that were fetched to dir and then changed or deleted.
+func ChangedSinceFetch(ctx context.Context, dir string) (marks []string) {
+	record, _ := readFetchRecord(dir) // a fetch warns if it cannot use the record
+	for mark, f := range record.entries {
+		if record.changed(ctx, f) {
+			marks = append(marks, mark)
+		}
+	}
+	slices.Sort(marks)
+	return marks
+}
+
+// PassedOn returns the entries that a batch job passes on so far. It reads all waiting jobs of its chain.
+func PassedOn(ctx context.Context, a *cli.App, j *entropy.Job) ([]shipped.Entry, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, err
@@ -116,5 +154,5 @@ func ChangedSinceFetch(ctx context.Context, a *cli.App, j *entropy.Job, dir stri
 		return nil, err
 	}
 	state, _ := merged.Result()
-	return slices.DeleteFunc(state.Entries, func(e shipped.Entry) bool { return !record.changed(ctx, e) }), nil
+	return state.Entries, nil
 }

@@ -193,33 +193,46 @@ const maxDeclined = 300
 
 // declineChanged keeps the job from getting the files of dependencies that the user has fetched and then
 // changed. The control plane cannot tell a deleted or reverted file from one that was never fetched.
-func (b *batchJob) declineChanged(ctx context.Context, c *chain) error {
-	if b.sub.Spec.Project == nil {
+func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
+	after := slices.DeleteFunc(slices.Clone(c.after), func(up *entropy.Job) bool { return up == nil || ranInPlace(up) || !b.sameDirectory(up) })
+	if b.sub.Spec.Project == nil || len(after) == 0 {
 		return nil
 	}
-	var marks, earlier []string
-	for _, up := range c.after {
-		if up == nil || ranInPlace(up) || !b.sameDirectory(up) {
-			continue
-		}
-		// A parallel branch may still have what this one has declined.
-		earlier = append(earlier, strings.Fields(up.Spec.Batch.Variables[shipped.DeclinedVariable])...)
-		changed, err := jobcmd.ChangedSinceFetch(ctx, b.a, up, b.dir)
-		if err != nil {
+	marks := jobcmd.ChangedSinceFetch(ctx, b.dir)
+	if len(marks) > maxDeclined/2 { // marks of other chains do no harm while they leave room
+		if marks, err = b.passedOn(ctx, after, marks); err != nil {
 			return err
 		}
-		for i := range changed {
-			if mark := changed[i].Mark(); !slices.Contains(marks, mark) {
+	}
+	for _, up := range after { // a parallel branch may still have what this one has declined
+		for mark := range strings.FieldsSeq(up.Spec.Batch.Variables[shipped.DeclinedVariable]) {
+			if len(marks) < maxDeclined && !slices.Contains(marks, mark) {
 				marks = append(marks, mark)
 			}
 		}
-		if len(marks) > maxDeclined {
-			return cli.Usagef("more than %d fetched files of job %s were changed or deleted", maxDeclined, cli.JobRef(up)).
-				WithHint("leave out the dependency to ship the directory as it is")
-		}
 	}
-	if marks = append(marks, earlier[:min(len(earlier), maxDeclined-len(marks))]...); len(marks) > 0 {
+	if len(marks) > 0 {
 		b.sub.Spec.Batch.Variables[shipped.DeclinedVariable] = strings.Join(marks, " ")
 	}
 	return nil
+}
+
+// passedOn returns those of the sorted marks whose entries the jobs pass on.
+func (b *batchJob) passedOn(ctx context.Context, jobs []*entropy.Job, changed []string) (marks []string, _ error) {
+	for _, up := range jobs {
+		entries, err := jobcmd.PassedOn(ctx, b.a, up)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			if i, found := slices.BinarySearch(changed, e.Mark()); found && !slices.Contains(marks, changed[i]) {
+				marks = append(marks, changed[i])
+			}
+		}
+		if len(marks) > maxDeclined {
+			return nil, cli.Usagef("more than %d fetched files of job %s were changed or deleted", maxDeclined, cli.JobRef(up)).
+				WithHint("leave out the dependency to ship the directory as it is")
+		}
+	}
+	return marks, nil
 }

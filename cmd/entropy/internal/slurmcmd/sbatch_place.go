@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
@@ -219,6 +221,9 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		_, options.NoIgnoreFiles = lastingPath(b.outer, b.dir) // what they match there is the outer job's work
 		if options.NoIgnoreFiles {
 			spec.Batch.Variables[shipped.TimeVariable] = strconv.FormatInt(b.a.Now().UnixNano(), 10)
+		}
+		if options.Omit = jobcmd.FetchedCopies(ctx, b.dir); len(options.Omit) > 0 {
+			b.inform("the extra copies that a fetch made are not shipped: %s", cli.Printable(human.Some(slices.Sorted(maps.Keys(options.Omit)), 2)))
 		}
 		s, err := snapshot.Project(ctx, b.dir, options)
 		if err == nil {

@@ -29,14 +29,18 @@ func (b *batchJob) refuseReusedKey() error {
 	})
 }
 
-// noteRepeat tells the user if a key has returned an existing job.
+// noteRepeat tells the user if the submission has returned an existing job.
 func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
-	if b.sub.IdempotencyKey == "" || created {
+	if created || b.sub.IdempotencyKey == "" && b.outer == nil {
 		return nil
 	}
 	j, err := b.service.Job(ctx, b.id)
 	if err != nil {
 		return err
+	}
+	if b.sub.IdempotencyKey == "" {
+		b.noteEarlierChild(j)
+		return nil
 	}
 	if scriptDigest(&j.Spec) == scriptDigest(&b.sub.Spec) {
 		b.a.Notef("job %s already has this idempotency key, so no new job was submitted", b.ref)
@@ -47,6 +51,18 @@ func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
 		b.a.Notef("warning: job %s was not shipped, so its files go to %s and not here", b.ref, cli.Printable(old.Dir.Path))
 	}
 	return nil
+}
+
+// noteEarlierChild says if an actor got a job of an earlier attempt, and not only the answer to a repeated request.
+func (b *batchJob) noteEarlierChild(j *entropy.Job) {
+	if t := b.outer.LastAttempt(); t == nil || !j.CreatedAt.Before(t.AssignedAt) {
+		return
+	}
+	text := fmt.Sprintf("an earlier run of job %s submitted job %s, so no new job was submitted", cli.JobRef(b.outer), b.ref)
+	if old, now := j.Spec.Project, b.sub.Spec.Project; old != nil && now != nil && old.SHA256 != now.SHA256 {
+		text = "warning: " + text + ", although the files have changed since"
+	}
+	b.a.Notef("%s; for a new job, change the script or its arguments", text)
 }
 
 // scriptDigest identifies the script and the arguments of a batch job.
