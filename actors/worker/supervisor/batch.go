@@ -212,7 +212,8 @@ func (r *run) batchEnvironment(list []string) []string {
 		env[v.name] = cmp.Or(env[v.name], v.value)
 	}
 	maps.Copy(env, r.batch.variables)
-	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable, shipped.DeclinedVariable, shipped.TimeVariable} { // they are not for the job
+	// These are not for the job.
+	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable, shipped.DeclinedVariable, shipped.TimeVariable} {
 		delete(env, name)
 	}
 	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]
