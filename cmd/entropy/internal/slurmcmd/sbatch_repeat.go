@@ -60,7 +60,7 @@ func (b *batchJob) noteEarlierChild(j *entropy.Job) {
 	}
 	text := fmt.Sprintf("an earlier run of job %s submitted job %s, so no new job was submitted", cli.JobRef(b.outer), b.ref)
 	if old, now := j.Spec.Project, b.sub.Spec.Project; old != nil && now != nil && old.SHA256 != now.SHA256 {
-		text = "warning: " + text + ", although the files have changed since"
+		text += ", although the files have changed since"
 	}
 	b.a.Notef("%s; for a new job, change the script or its arguments", text)
 }
