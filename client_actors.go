@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 var (
@@ -67,7 +65,7 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	setWait(q, m.Wait)
 	header := http.Header{}
 	if m.Timeout != nil { // earlier releases refuse an unknown parameter
-		header.Set(childkey.TimeoutHeader, max(*m.Timeout, 0).String())
+		header.Set("Entropy-Receive-Timeout", max(*m.Timeout, 0).String())
 	}
 	return fetch[MailPage](ctx, c, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, header: header, wait: m.Wait})
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
 // withActors passes the job that the path names to a handler that needs Config.Actors.
@@ -58,10 +57,10 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 	if r.URL.Query().Has("ends") {
 		m.Ends = new(uint64(q.number("ends", 0, math.MaxInt64)))
 	}
-	if text := r.Header.Get(childkey.TimeoutHeader); text != "" {
+	if text := r.Header.Get("Entropy-Receive-Timeout"); text != "" {
 		timeout, err := time.ParseDuration(text)
 		if err != nil {
-			return entropy.Errorf(entropy.CodeInvalid, "the header %s must be a duration such as 10s", childkey.TimeoutHeader)
+			return entropy.Errorf(entropy.CodeInvalid, "the header Entropy-Receive-Timeout must be a duration such as 10s")
 		}
 		m.Timeout = &timeout
 	}

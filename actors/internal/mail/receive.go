@@ -68,7 +68,9 @@ func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *ent
 }
 
 // replay cuts a page where an earlier attempt timed out. It returns that timeout if nothing precedes it.
-func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, q entropy.MailQuery, page *entropy.MailPage) (*entropy.ChildClaim, error) {
+func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID,
+	q entropy.MailQuery, page *entropy.MailPage,
+) (*entropy.ChildClaim, error) {
 	if j.ActorRecord().Unclaimed == 0 || q.Timeout == nil && !q.WhileChildren {
 		return nil, nil
 	}

@@ -63,6 +63,3 @@ func Generated(key string) time.Time {
 	}
 	return time.UnixMilli(ms)
 }
-
-// TimeoutHeader carries MailQuery.Timeout, so that the children that follow a timeout keep their identity.
-const TimeoutHeader = "Entropy-Receive-Timeout"
