@@ -1,0 +1,46 @@
+package actors
+
+import (
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/lockname"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// outdatedForBatch reports whether a worker runs batch jobs as an earlier release does.
+func (s *System) outdatedForBatch(id entropy.WorkerID) bool {
+	w, _ := s.registry.Info(id)
+	return w.Labels[entropy.LabelBatch] != "" && w.Labels[slurm.LabelLocks] == ""
+}
+
+// explainBatch adds what workers have said of a batch job's directory, and whether its worker is outdated.
+func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
+	if j.Spec.Batch == nil || len(j.Attempts) == 0 {
+		return
+	}
+	if w := j.LastAttempt().WorkerID; s.outdatedForBatch(w) {
+		x.Notes = append(x.Notes, slurm.OutdatedWarning(string(w)))
+	}
+	switch _, last := j.Refusals(); {
+	case last == nil || j.State == entropy.Running || j.State.Terminal():
+	case slurm.IsLockWait(last.Message):
+		x.Causes = slices.DeleteFunc(x.Causes, func(h entropy.Hurdle) bool { return h.Code != entropy.HurdleHeld })
+		x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleLost, Text: last.Message})
+		x.Summary = x.Causes[0].Text
+	case j.Excludes(last.WorkerID):
+		x.Notes = append(x.Notes, "worker "+string(last.WorkerID)+" refused it: "+last.Message)
+	}
+}
+
+// withLostLocks returns the assignments with their LostLocks. It does not change list.
+func (s *System) withLostLocks(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
+	for i := range list {
+		if names := lockname.Lost(&list[i], func(id entropy.JobID) (*entropy.Job, error) { return s.jobs.FindJob(ctx, id) }); names != nil {
+			list = slices.Clone(list)
+			list[i].LostLocks = names
+		}
+	}
+	return list
+}
