@@ -30,6 +30,23 @@ func inheritedOptions() slurm.Options {
 	return o
 }
 
+// ignoredVariables are the input variables of Slurm's srun that have no effect here, without those
+// that sbatch sets to describe the job.
+const ignoredVariables = `SLURM_ACCTG_FREQ SLURM_BCAST SLURM_COMPRESS SLURM_CONSTRAINT SLURM_CONTAINER SLURM_CORE_SPEC SLURM_CPU_BIND
+	SLURM_CPU_FREQ_REQ SLURM_DISABLE_STATUS SLURM_DIST_PLANESIZE SLURM_EPILOG SLURM_EXIT_ERROR SLURM_EXIT_IMMEDIATE SLURM_GPU_FREQ SLURM_GRES
+	SLURM_GRES_FLAGS SLURM_HINT SLURM_HOSTFILE SLURM_IMMEDIATE SLURM_MEM_BIND SLURM_NETWORK SLURM_NO_KILL SLURM_PROFILE SLURM_PROLOG
+	SLURM_REMOTE_CWD SLURM_RESV_PORTS SLURM_SEND_LIBS SLURM_SIGNAL SLURM_SRUN_MULTI SLURM_STDERRMODE SLURM_STDINMODE SLURM_STDOUTMODE
+	SLURM_STEP_GRES SLURM_TASK_EPILOG SLURM_TASK_PROLOG SLURM_THREAD_SPEC SLURM_TIMELIMIT SLURM_WHOLE SLURM_WORKING_DIR
+	SRUN_CONTAINER SRUN_ERROR SRUN_INPUT SRUN_OUTPUT`
+
+func warnOfVariables() {
+	for name := range strings.FieldsSeq(ignoredVariables) {
+		if value := os.Getenv(name); value != "" && (name != "SLURM_CPU_BIND" || value != "none") {
+			warnf("the environment variable %s is ignored", name)
+		}
+	}
+}
+
 func warnf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "srun: warning: "+format+"\n", args...)
 }

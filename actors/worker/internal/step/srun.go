@@ -49,6 +49,7 @@ func (j *Job) srun(args []string) (int, error) {
 		return 1, err
 	}
 	warnOfOptions(given, command)
+	warnOfVariables()
 	if o.Has("test-only") {
 		fmt.Fprintln(os.Stderr, "srun: the step is valid and was not started")
 		return 0, nil

@@ -71,6 +71,7 @@ func TestSrun(t *testing.T) {
 		"AMD":                {`srun -n2 --gpus-per-task 1 sh -c 'echo $ROCR_VISIBLE_DEVICES $HIP_VISIBLE_DEVICES'`, "2 0\n3 0\n", 0},
 		"output of one":      {`srun -n2 -o 1 printenv SLURM_PROCID`, "1\n", 0},
 		"mpi4py":             {`echo 'from mpi4py import MPI' >a.py; for o in -n2 -n1 '-n2 --mpi=none'; do srun $o true a.py; done 2>&1 | grep -c mpirun`, "1\n", 0},
+		"host file":          {`SLURM_HOSTFILE=f srun true`, "srun: warning: the environment variable SLURM_HOSTFILE is ignored\n", 0},
 		"overcommit":         {`srun -n5 --overcommit true`, "", 0},
 		"highest exit code": {`srun -n2 sh -c 'exit $((SLURM_PROCID + 3))'`,
 			"srun: error: n1: task 0: Exited with exit code 3\nsrun: error: n1: task 1: Exited with exit code 4\n", 4},
