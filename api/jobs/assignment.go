@@ -212,6 +212,9 @@ type Completion struct {
 	Result        json.RawMessage   `json:"result,omitempty"`
 	Usage         *Usage            `json:"usage,omitempty"`
 	Notes         []string          `json:"notes,omitempty"` // see [Attempt]
+	// Decisive says that member 0 of a job with LaunchFirst exited by itself, and that no loss of
+	// another member had affected its remote commands.
+	Decisive bool `json:"decisive,omitempty"`
 	// Unmatched lists the artifact globs for which a member of a multi-node job left nothing.
 	// The job fails only if no member left anything for one.
 	Unmatched  []string  `json:"unmatched,omitempty"`

@@ -49,6 +49,7 @@ type JobAttrs struct {
 	CompletedSeq uint64               `json:"completion_seq,omitempty"`
 	Checkpoint   *Checkpoint          `json:"checkpoint,omitempty"`
 	Unmatched    []string             `json:"unmatched,omitempty"` // member_ended: see Completion.Unmatched
+	Decisive     bool                 `json:"decisive,omitempty"`  // member_ended: see Completion.Decisive
 	Inherited    []Checkpoint         `json:"inherited,omitempty"` // submitted: those of the job that it resumes
 	Lineage      *Lineage             `json:"lineage,omitempty"`   // submitted
 	Mail         *MailAttrs           `json:"mail,omitempty"`

@@ -62,7 +62,7 @@ func (c *Complete) completeMember(j *Job, t *Attempt, now time.Time) (Decision, 
 		return c.evidence(VerdictSuperseded, now), nil
 	}
 	a := c.attrs()
-	a.Result, a.Unmatched = c.Result, c.Unmatched
+	a.Result, a.Unmatched, a.Decisive = c.Result, c.Unmatched, c.Decisive
 	d, err := j.memberEnded(a, c.fleet(), now)
 	return accepted(d), err
 }
@@ -118,7 +118,9 @@ func (t *Attempt) decisive() (rank int) {
 func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	t := j.attempt(j.Lease.AssignmentID)
 	rank := t.decisive()
-	if j.Spec.Nodes.Launch == LaunchFirst && t.Members[0].End == EndSucceeded { // the others had to be stopped
+	first := &t.Members[0] // a worker of an earlier release never sets Decisive
+	settled := j.Spec.Nodes.Launch == LaunchFirst && (first.End == EndSucceeded || first.End == EndFailed && first.Decisive)
+	if settled { // the others had no more work
 		rank = 0
 	}
 	m := &t.Members[rank]
@@ -138,7 +140,7 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	}
 	a := c.attrs()
 	switch {
-	case m.End == EndSucceeded || j.CancelRequested:
+	case settled || m.End == EndSucceeded || j.CancelRequested:
 	case j.PreemptRequested: // what some members made of the end of others is no failure
 		a.Outcome, a.Reason, a.Message = "", ReasonPreempt, cmp.Or(t.Message, a.Message)
 		return one(JobPreempted, now, a)
@@ -242,7 +244,7 @@ func (j *Job) applyMemberEnded(e *JobEvent) {
 	m := t.changeMember(t.Member(a.AssignmentID))
 	m.EndedAt, m.Cause, m.Counted, m.SilentSince = e.at(), a.Cause, a.Counted, a.SilentSince
 	m.Reason, m.Message, m.ExitCode, m.Signal = a.Reason, a.Message, a.ExitCode, a.Signal
-	m.Usage, m.Notes, m.Artifacts, m.Unmatched = a.Usage, a.Notes, a.Artifacts, a.Unmatched
+	m.Usage, m.Notes, m.Artifacts, m.Unmatched, m.Decisive = a.Usage, a.Notes, a.Artifacts, a.Unmatched, a.Decisive
 	switch a.Outcome {
 	case OutcomeSucceeded:
 		m.End, m.Reason = EndSucceeded, ""

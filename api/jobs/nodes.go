@@ -147,6 +147,7 @@ type JobMember struct {
 	Notes       []string   `json:"notes,omitempty"`
 	Artifacts   []Artifact `json:"artifacts,omitempty"` // until the attempt has ended, which then has them
 	Unmatched   []string   `json:"unmatched,omitempty"` // see Completion.Unmatched
+	Decisive    bool       `json:"decisive,omitempty"`  // see Completion.Decisive
 }
 
 // MemberPlace is where a member of a job on several hosts is reached by the others. Its

@@ -38,6 +38,8 @@ type Pass struct {
 	Rank   int                   `json:"rank"`
 	Key    []byte                `json:"key"`    // the private one, which NewKey made
 	Places []entropy.MemberPlace `json:"places"` // of all members, with their public keys
+
+	ledger rsh.Ledger
 }
 
 // NewKey makes the key of a member for one attempt, and what the others know it by.
@@ -68,7 +70,7 @@ func readPass(file string) (*Pass, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the key of this member: %w", err)
 	}
-	p := new(Pass)
+	p := &Pass{ledger: rsh.LedgerOf(file)}
 	if err := json.Unmarshal(b, p); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}

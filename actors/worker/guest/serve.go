@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/gob"
 	"errors"
@@ -35,12 +36,16 @@ func (p *Pass) serve() error {
 	if err != nil {
 		return fmt.Errorf("wait for member 0: %w", err)
 	}
-	term := make(chan os.Signal, 1)
-	signal.Notify(term, syscall.SIGTERM)
-	go func() {
-		<-term
-		l.Close()
-	}()
+	term, release := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer release()
+	context.AfterFunc(term, func() { l.Close() })
+	stopping := func() bool {
+		if term.Err() == nil && !p.ledger.Stopping() { // a command can exit before the signal is handled here
+			return false
+		}
+		l.Close() // before member 0 hears of it; see Answers
+		return true
+	}
 	var work sync.WaitGroup
 	strangers := make(chan struct{}, maxStrangers)
 	for {
@@ -64,7 +69,7 @@ func (p *Pass) serve() error {
 				return
 			}
 			_ = conn.SetDeadline(time.Time{})
-			carryOut(known)
+			carryOut(known, stopping)
 		})
 	}
 	work.Wait()
@@ -72,7 +77,7 @@ func (p *Pass) serve() error {
 }
 
 // carryOut runs one command for member 0. If that is gone, the command is asked to end.
-func carryOut(conn net.Conn) {
+func carryOut(conn net.Conn, stopping func() bool) {
 	in, out := gob.NewDecoder(conn), gob.NewEncoder(conn)
 	var mu sync.Mutex
 	send := func(m output) error {
@@ -85,16 +90,20 @@ func carryOut(conn net.Conn) {
 		return
 	}
 	cmd := exec.Command("/bin/sh", "-c", first.Command)
-	code, err := attend(cmd, in, send)
+	var reading sync.WaitGroup
+	code, err := attend(cmd, in, send, &reading)
 	if err != nil {
 		_ = send(output{Stream: 2, Data: fmt.Appendf(nil, "entropy: %v\n", err)})
 		code = 126
 	}
-	_ = send(output{Code: code}) // it may not wait for that any more
+	end := output{Code: code, Stopped: stopping()}
+	if send(end) == nil && !end.Stopped {
+		reading.Wait() // closing with unread input resets the connection, which looks like a loss
+	}
 }
 
 // attend runs a command with the streams of member 0, and returns its exit code.
-func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error) (int, error) {
+func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, reading *sync.WaitGroup) (int, error) {
 	stdin, err1 := cmd.StdinPipe()
 	stdout, err2 := cmd.StdoutPipe()
 	stderr, err3 := cmd.StderrPipe()
@@ -105,7 +114,7 @@ func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error) (int, error
 		return 0, err
 	}
 	ended := make(chan struct{})
-	go func() {
+	reading.Go(func() {
 		for {
 			var m input
 			if err := in.Decode(&m); err != nil {
@@ -124,7 +133,7 @@ func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error) (int, error
 				stdin.Close() // it reads no more; the rest is dropped
 			}
 		}
-	}()
+	})
 	var streams sync.WaitGroup
 	streams.Go(func() { copyOut(1, stdout, send) })
 	streams.Go(func() { copyOut(2, stderr, send) })

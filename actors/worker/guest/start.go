@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 // startPatience is how long a command waits for the guest that is to carry it out: all
 // members start at the same time, on machines of different speed.
 const startPatience = time.Minute
+
+// answerTimeout is how long [Pass.Answers] waits.
+const answerTimeout = 20 * time.Second
 
 // input is what goes to a guest: first the command, then its standard input.
 type input struct {
@@ -29,9 +33,10 @@ type input struct {
 
 // output is what comes back: first output, at last how it ended.
 type output struct {
-	Stream int // 1 or 2; 0: it has ended
-	Data   []byte
-	Code   int
+	Stream  int // 1 or 2; 0: it has ended
+	Data    []byte
+	Code    int
+	Stopped bool // the member was being stopped when it ended
 }
 
 // start has another member carry out a command, and returns its exit code. Its arguments are
@@ -55,6 +60,12 @@ type Command struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Signals        <-chan syscall.Signal // are sent to it; nil means none
+
+	// Task says that the job needs nothing that the command leaves running. Otherwise it may
+	// have started a daemon, so the member is needed until the job ends.
+	Task bool
+	// Auxiliary says that the job's result does not depend on the command.
+	Auxiliary bool
 }
 
 // Run runs a command on another member, and returns its exit code. A read of its input may go on
@@ -67,15 +78,58 @@ func Run(passFile string, rank int, c Command) (int, error) {
 	return p.run(rank, c)
 }
 
-func (p *Pass) run(rank int, c Command) (int, error) {
-	conn, err := p.dial(rank)
-	if err != nil {
+// Answers reports whether a member still accepts commands. Unless it is known to have started, it
+// is given time to do so.
+func (p *Pass) Answers(rank int, started bool) bool {
+	conn, err := p.dial(rank, started, answerTimeout)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}
+
+var errConnection = errors.New("lost the connection")
+
+// run runs a command, and keeps its record in the ledger.
+func (p *Pass) run(rank int, c Command) (code int, err error) {
+	settle := func() {}
+	if !c.Auxiliary {
+		if settle, err = p.ledger.Open(rank); err != nil {
+			return 0, fmt.Errorf("record a remote command: %w", err)
+		}
+	}
+	broken := func(err error) (int, error) {
+		if !c.Auxiliary {
+			p.ledger.MarkBroken(rank)
+		}
 		return 0, fmt.Errorf("member %d at %s: %w", rank, p.Places[rank].Endpoint(), err)
 	}
+	conn, err := p.dial(rank, p.ledger.Reached(rank), startPatience)
+	if err != nil {
+		return broken(err)
+	}
 	defer conn.Close()
+	p.ledger.MarkReached(rank)
+	var canceled atomic.Bool
+	end, err := c.exchange(conn, &canceled)
+	if errors.Is(err, errConnection) {
+		return broken(err)
+	}
+	killed := terminates(syscall.Signal(end.Code-128)) && !canceled.Load() // a host that shuts down may signal the task first
+	if c.Task && !end.Stopped && !killed {
+		settle()
+	}
+	return end.Code, err
+}
+
+func terminates(s syscall.Signal) bool { return s == syscall.SIGTERM || s == syscall.SIGKILL }
+
+// exchange sends the command and copies its streams until it ends. It sets canceled when it
+// passes on a signal that terminates it.
+func (c *Command) exchange(conn net.Conn, canceled *atomic.Bool) (output, error) {
 	to := gob.NewEncoder(conn) // it is safe for concurrent use
 	if err := to.Encode(input{Command: c.Shell}); err != nil {
-		return 0, err
+		return output{}, fmt.Errorf("%w: %w", errConnection, err)
 	}
 	go func() {
 		buf := make([]byte, 32<<10)
@@ -92,6 +146,7 @@ func (p *Pass) run(rank int, c Command) (int, error) {
 		for {
 			select {
 			case s := <-c.Signals:
+				canceled.CompareAndSwap(false, terminates(s))
 				_ = to.Encode(input{Signal: int(s)}) // the reader below notices a broken connection
 			case <-ended:
 				return
@@ -100,35 +155,36 @@ func (p *Pass) run(rank int, c Command) (int, error) {
 	}()
 	for from := gob.NewDecoder(conn); ; {
 		var m output
-		if err := from.Decode(&m); err != nil {
-			return 0, fmt.Errorf("lost the connection to member %d at %s: %w", rank, p.Places[rank].Endpoint(), err)
+		err := from.Decode(&m)
+		if err != nil {
+			return output{}, fmt.Errorf("%w: %w", errConnection, err)
 		}
 		switch m.Stream {
 		case 0:
-			return m.Code, nil
+			return m, nil
 		case 1:
 			_, err = c.Stdout.Write(m.Data)
 		default:
 			_, err = c.Stderr.Write(m.Data)
 		}
 		if err != nil {
-			return 0, err
+			return output{}, err
 		}
 	}
 }
 
-// dial connects to a guest, which may not listen yet.
-func (p *Pass) dial(rank int) (net.Conn, error) {
+// dial connects to a guest, which may not listen yet unless it has started.
+func (p *Pass) dial(rank int, started bool, timeout time.Duration) (net.Conn, error) {
 	conf, err := p.config(rank)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	d := &tls.Dialer{Config: conf}
 	for {
 		conn, err := d.DialContext(ctx, "tcp", p.Places[rank].Endpoint())
-		if err == nil || !errors.Is(err, syscall.ECONNREFUSED) {
+		if err == nil || started || !errors.Is(err, syscall.ECONNREFUSED) {
 			return conn, err
 		}
 		select {

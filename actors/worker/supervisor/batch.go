@@ -275,7 +275,7 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 }
 
 // watchBatch follows the output files, sends the signal of --signal, and stops a job that is
-// orphaned or asks to be requeued.
+// orphaned, has lost the connection to a node, or asks to be requeued.
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
@@ -297,6 +297,9 @@ func (r *run) watchBatch() {
 		}
 		if r.batch.orphaned() {
 			r.e.watch.Stop(r.item.Assignment.AssignmentID, entropy.ReasonArtifact)
+		}
+		if r.ledger().Broken(len(r.item.Assignment.Places)) > 0 {
+			r.e.watch.Stop(r.item.Assignment.AssignmentID, entropy.ReasonMember)
 		}
 		r.batch.files.follow()
 	}

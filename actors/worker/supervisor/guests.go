@@ -46,6 +46,9 @@ func (r *run) makePass() error {
 		}
 	}
 	return r.item.As.Do(func() error {
+		if err := os.MkdirAll(string(r.ledger()), 0o700); err != nil {
+			return err
+		}
 		pass := guest.Pass{Rank: a.Rank, Key: r.item.Key, Places: a.Places}
 		if err := pass.Write(r.temp + "/" + passFile); err != nil || a.Rank > 0 {
 			return err

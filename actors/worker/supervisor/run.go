@@ -87,6 +87,9 @@ func (r *run) Term(reason entropy.Reason) {
 	if r.batch != nil {
 		_ = r.item.As.Do(r.batch.job.MarkEnding) // without it, tasks get SIGTERM twice
 	}
+	if r.tree != nil && r.item.Assignment.Guest() {
+		_ = r.item.As.Do(func() error { r.ledger().MarkStopping(); return nil }) // without it, the guest goes by its signal
+	}
 	if r.tree != nil {
 		r.tree.term()
 	}
@@ -242,6 +245,7 @@ func (r *run) execute(x *spool.Exit) error {
 		release := r.tether(&x.Completion)
 		err = r.wait(&x.Completion)
 		release()
+		r.checkGuests(&x.Completion)
 	}
 	r.console.settle()
 	r.endBatch(&x.Completion)

@@ -1,4 +1,5 @@
-// Package rsh reads the command line that a launcher such as mpirun passes to its remote shell.
+// Package rsh reads the command line that a launcher such as mpirun passes to its remote shell,
+// and records what became of the remote commands.
 package rsh
 
 import (

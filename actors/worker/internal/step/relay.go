@@ -41,7 +41,7 @@ func (j *Job) relayRequeues(tasks []*task) (wait func()) {
 func (j *Job) relay(rank int, connected onWrite) {
 	defer connected()
 	run := func(script string) bool {
-		code, err := guest.Run(j.Pass, rank, guest.Command{Shell: script, Stdin: strings.NewReader(""), Stdout: connected, Stderr: io.Discard})
+		code, err := guest.Run(j.Pass, rank, guest.Command{Shell: script, Auxiliary: true, Stdin: strings.NewReader(""), Stdout: connected, Stderr: io.Discard})
 		return err == nil && code == 0
 	}
 	if run(relayListen) && j.markRequeue() == nil { // scontrol reports a failure

@@ -101,7 +101,7 @@ func (j *Job) runRemote(t *task) (int, error) {
 	}
 	head := bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, uint32(text.Len())), text.Bytes()...))
 	code, err := guest.Run(j.Pass, t.rank, guest.Command{Shell: `exec "$` + EnvDir + `/bin/srun" ` + remoteArgument,
-		Stdin: io.MultiReader(head, t.stdin), Stdout: t.stdout, Stderr: t.stderr, Signals: t.signals})
+		Stdin: io.MultiReader(head, t.stdin), Stdout: t.stdout, Stderr: t.stderr, Signals: t.signals, Task: !t.shell})
 	if err != nil {
 		return 1, err
 	}
@@ -146,7 +146,7 @@ func (j *Job) remoteShell(args []string) (int, error) {
 	if err != nil {
 		return exitNoShell, err
 	}
-	t := &task{Argv: []string{"/bin/sh", "-c", command}, Dir: j.Workdir, Env: envMap(os.Environ()), rank: rank,
+	t := &task{Argv: []string{"/bin/sh", "-c", command}, Dir: j.Workdir, Env: envMap(os.Environ()), rank: rank, shell: true,
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
 	t.Env["SLURMD_NODENAME"], t.Env["HOSTNAME"], t.Env["SLURM_NODEID"] = j.Nodes[rank].Name, j.Nodes[rank].Name, strconv.Itoa(rank)
 	j.pack(t)

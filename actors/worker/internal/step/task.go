@@ -27,6 +27,7 @@ type task struct {
 	done           func() // flushes its output and closes its input
 	terminal       bool   // with --pty: it has srun's terminal
 	detached       bool   // with --pty: another task has
+	shell          bool   // it is a command of the remote shell, and belongs to no step
 
 	process *os.Process         // of a task on this node
 	signals chan syscall.Signal // of a task on another node

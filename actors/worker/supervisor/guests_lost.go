@@ -1,0 +1,55 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
+)
+
+func (r *run) ledger() rsh.Ledger { return rsh.LedgerOf(r.temp + "/" + passFile) }
+
+// checkGuests decides whether the exit of member 0 is the job's result. It is not if the loss of a
+// member cut a remote command short or kept it from starting, whatever the script made of that.
+func (r *run) checkGuests(c *entropy.Completion) {
+	a := &r.item.Assignment
+	if !a.LaunchesFirst() || a.Rank > 0 {
+		return
+	}
+	exited := c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonExit
+	if !exited && c.Reason != entropy.ReasonMember {
+		return
+	}
+	lost := r.ledger().Broken(len(a.Places))
+	if lost == 0 && exited {
+		lost = r.absentGuest()
+	}
+	if lost == 0 {
+		c.Decisive = exited
+		return
+	}
+	c.Outcome, c.Reason, c.ExitCode, c.Signal = entropy.OutcomeStopped, entropy.ReasonMember, nil, ""
+	c.Message = fmt.Sprintf("member %d at %s was stopped or unreachable while the job needed it", lost, a.Places[lost].Endpoint())
+	if r.batch != nil {
+		r.batch.files.say("slurmstepd: error: " + c.Message + "\n")
+	}
+}
+
+// absentGuest returns the rank of a member that has open commands and does not answer, or 0.
+func (r *run) absentGuest() int {
+	pass := guest.Pass{Key: r.item.Key, Places: r.item.Assignment.Places}
+	absent := make([]int, len(pass.Places))
+	var probes sync.WaitGroup
+	for _, rank := range r.ledger().Unsettled(len(absent)) {
+		probes.Go(func() {
+			if !pass.Answers(rank, r.ledger().Reached(rank)) {
+				absent[rank] = rank
+			}
+		})
+	}
+	probes.Wait()
+	return cmp.Or(absent...)
+}
