@@ -1311,6 +1311,11 @@ const (
 // See [jobs.ChildClaim].
 type ChildClaim = jobs.ChildClaim
 
+// ReceiveTimeout is a timeout that preceded a ChildClaim.
+//
+// See [jobs.ReceiveTimeout].
+type ReceiveTimeout = jobs.ReceiveTimeout
+
 // ClaimChildren records claims before their children are created.
 //
 // See [jobs.ClaimChildren].

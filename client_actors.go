@@ -65,7 +65,11 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	setWait(q, m.Wait)
 	header := http.Header{}
 	if m.Timeout != nil { // earlier releases refuse an unknown parameter
-		header.Set("Entropy-Receive-Timeout", max(*m.Timeout, 0).String())
+		timeout := max(*m.Timeout, 0).String()
+		if m.Final {
+			timeout += ";final"
+		}
+		header.Set("Entropy-Receive-Timeout", timeout)
 	}
 	return fetch[MailPage](ctx, c, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, header: header, wait: m.Wait})
 }

@@ -73,15 +73,14 @@ func (r *Run) receive(ctx context.Context, s entropy.ActorService, options []Rec
 		for idle, since := in.query.Wait, time.Now(); ; {
 			left := max(0, idle-time.Since(since))
 			if idle != math.MaxInt64 {
-				in.query.Timeout = &left
+				in.query.Timeout, in.query.Final = &idle, left <= entropy.MaxWait/2
 			}
-			wait := min(left, entropy.MaxWait/2)
-			page, err := in.next(ctx, wait)
+			page, err := in.next(ctx, min(left, entropy.MaxWait/2))
 			if err = cmp.Or(context.Cause(ctx), err); err != nil {
 				yield(entropy.Mail{}, err)
 				return
 			}
-			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || page.TimedOut || wait == left && time.Since(since) >= idle) {
+			if len(page.Messages) == 0 && (in.query.WhileChildren && page.Children == 0 || page.TimedOut || in.query.Final && time.Since(since) >= idle) {
 				return
 			}
 			for _, mail := range page.Messages {

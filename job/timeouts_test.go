@@ -74,3 +74,29 @@ func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 		t.Errorf("shipped %v of %v: %v", shipped, sent, err)
 	}
 }
+
+// Timeouts are replayed although messages and other timeouts followed them, also after a rejection.
+func TestEarlierTimeoutsAreReplayed(t *testing.T) {
+	echo, driver := job.Define[[]int, []int]("echo"), job.Define[any, []int]("driver", job.Actor())
+	lab := entropytest.Serve(t, echo.Handle(func(_ context.Context, in []int) ([]int, error) { return in, nil }),
+		driver.Handle(func(ctx context.Context, _ any) (counts []int, err error) {
+			r := job.Current(ctx)
+			for i, options := range [][]job.ReceiveOption{{job.Idle(0)}, {job.Ends, job.WhileChildren}, {job.Idle(0)}} {
+				counts = append(counts, 0)
+				for range job.Receive[int](ctx, options...) {
+					counts[i]++
+				}
+				if r.Attempt == 1 {
+					err = errors.Join(err, r.Self().Send(ctx, []any{1, 2, "wrong type"}[i]))
+				}
+			}
+			counts, failed := echo.Run(ctx, r.Lab(), counts)
+			for _, wrong := range job.Receive[int](ctx, job.Idle(0)) {
+				return nil, wrong
+			}
+			return append(counts, r.Attempt), errors.Join(err, failed)
+		}))
+	if got, err := driver.Run(t.Context(), lab, nil); err != nil || !slices.Equal(got, []int{0, 1, 1, 2}) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}

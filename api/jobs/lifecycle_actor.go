@@ -14,6 +14,9 @@ import (
 // ChildClaim is one item of [ClaimChildren].
 type ChildClaim = actorlog.ChildClaim
 
+// ReceiveTimeout is a timeout that preceded a [ChildClaim].
+type ReceiveTimeout = actorlog.ReceiveTimeout
+
 // ClaimChildren records claims before their children are created.
 type ClaimChildren struct {
 	AssignmentID core.AssignmentID

@@ -66,8 +66,10 @@ type MailQuery struct {
 	Ends *uint64
 	// Confirm asks for nothing. It only reports the messages through After as read.
 	Confirm bool
-	// Timeout is how much longer the actor waits in all, which may exceed Wait; nil means no limit.
+	// Timeout is how long the actor waits over all its queries; nil means no limit.
 	Timeout *time.Duration
+	// Final says that Timeout has passed after this query's Wait.
+	Final bool
 }
 
 // MailPage is a run of messages. Only rejected ones are left out.

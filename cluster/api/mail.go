@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -58,6 +59,7 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 		m.Ends = new(uint64(q.number("ends", 0, math.MaxInt64)))
 	}
 	if text := r.Header.Get("Entropy-Receive-Timeout"); text != "" {
+		text, m.Final = strings.CutSuffix(text, ";final")
 		timeout, err := time.ParseDuration(text)
 		if err != nil {
 			return entropy.Errorf(entropy.CodeInvalid, "the header Entropy-Receive-Timeout must be a duration such as 10s")

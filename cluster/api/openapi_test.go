@@ -74,7 +74,7 @@ var operations = map[string]operation{
 	"GET /v1/jobs/{id}/messages": {summary: "Read an actor's messages in order, without removing them", query: []string{"after: integer: the number to continue after; by default, the last that is done",
 		"limit: integer: 0 to 1000; 0 means 100", waitFor, "ends: integer: add the ends of children after this seq",
 		"confirm: boolean: return nothing; only report the messages through after as read", "while_children: boolean: stop waiting when the job has no unfinished child"},
-		header: []string{"Entropy-Receive-Timeout: string: how much longer the actor waits in all, such as 90s; see timed_out in the response"}, status: 200, reply: entropy.MailPage{}},
+		header: []string{"Entropy-Receive-Timeout: string: how long the actor waits over all its requests, such as 90s, and 90s;final in the last one; see timed_out in the response"}, status: 200, reply: entropy.MailPage{}},
 	"GET /v1/jobs/{id}/state":                    {summary: "An actor's saved state", status: 200, reply: entropy.ActorState{}},
 	"POST /v1/jobs/{id}/state":                   {summary: "Save a state and its position; needs the job's own token", body: entropy.ActorState{}, status: 204},
 	"POST /v1/jobs/{id}/ends":                    {summary: "The descendants that have ended, in order; needs the job's own token", body: entropy.EndQuery{}, status: 200, reply: entropy.EndPage{}},

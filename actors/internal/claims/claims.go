@@ -85,7 +85,8 @@ type Table struct {
 	held    map[string]*claim   // by the attempt's request
 	free    map[string][]*claim // of earlier attempts, the oldest first, by work and by request; some may be held by now
 
-	timeouts []*claim // those of them that followed a timeout, the oldest first
+	timeouts []timeout // of those claims, in order
+	rejected bool      // the attempt has rejected a message, so a snooze is only its restart
 
 	newMail uint64 // the first message that no earlier attempt can have received; 0: none
 }
@@ -96,7 +97,6 @@ type claim struct {
 	held      bool
 	inherited bool
 	asked     string // the work for which the attempt holds it
-	replayed  int    // how many of its timeouts the attempt has got
 }
 
 // New returns an empty table.
@@ -109,8 +109,9 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	}
 	t.attempt, t.held, t.free, t.timeouts = attempt, map[string]*claim{}, map[string][]*claim{}, nil
 	for _, c := range slices.SortedFunc(maps.Values(t.all), func(a, b *claim) int { return a.order - b.order }) {
-		if c.held, c.inherited, c.replayed = false, true, 0; c.Timeouts > 0 {
-			t.timeouts = append(t.timeouts, c)
+		c.held, c.inherited = false, true
+		for _, x := range c.Timeouts {
+			t.timeouts = append(t.timeouts, timeout{x, c})
 		}
 		if strings.HasPrefix(c.Work, Unique) { // only the newest period may stand in for another
 			delete(t.free, c.Work)
@@ -128,11 +129,11 @@ func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1]
 func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
 	case e.Type == entropy.JobStarted:
-		t.newMail = 0
-	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
+		t.newMail, t.rejected = 0, false
+	case e.Type == entropy.JobSnoozed && !t.rejected, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
 		// What follows is no retry: it waits anew, and its period counts.
 		for _, c := range t.all {
-			if c.Timeouts = 0; strings.HasPrefix(c.Work, Unique) {
+			if c.Timeouts = nil; strings.HasPrefix(c.Work, Unique) {
 				c.Work = ""
 			}
 		}
@@ -141,6 +142,8 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 	case e.Type == entropy.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
 		t.begin(e.Attrs.AssignmentID)
 		t.closeCausedBy(e.Attrs.Mail.Number)
+	case e.Type == entropy.JobMessageReplied:
+		t.rejected = e.Attrs.Mail.Rejected != ""
 	case e.Type == entropy.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
 		for _, c := range e.Attrs.Actor.Claims {
@@ -185,8 +188,8 @@ func (t *Table) note(x entropy.ChildClaim) {
 			c.Work = x.Work
 		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
-		if x.Timeouts > 0 { // a save may have closed the claim that had them
-			c.Timeouts, c.Last, c.Ends, c.Childless = x.Timeouts, x.Last, x.Ends, x.Childless
+		if len(x.Timeouts) > 0 { // a save may have closed the claim that had them
+			c.Timeouts = x.Timeouts
 		}
 	}
 	if x.Request == "" {
@@ -234,8 +237,8 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 			names[i].Name = fmt.Sprintf("%s@%d", r.Name, j.Attempt)
 		}
 		if c == nil || !c.held {
-			record(m.Timeouts.addTo(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name,
-				Message: j.ActorRecord().Handling, Last: delivered}))
+			record(entropy.ChildClaim{Request: r.Name, Work: r.Work, Name: names[i].Name,
+				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans

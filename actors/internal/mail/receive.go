@@ -56,10 +56,13 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 }
 
 // timeoutOf returns the position at which a page ends the actor's wait without a message, or nil.
-func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *entropy.ChildClaim {
-	at := &entropy.ChildClaim{Last: j.Mail().Last, Childless: q.WhileChildren && page.Children == 0}
-	if len(page.Messages) > 0 || !at.Childless && (q.Timeout == nil || *q.Timeout > q.Wait) {
+func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *entropy.ReceiveTimeout {
+	at := &entropy.ReceiveTimeout{After: j.Mail().Last, Childless: q.WhileChildren && page.Children == 0}
+	if len(page.Messages) > 0 || !at.Childless && (q.Timeout == nil || !q.Final) {
 		return nil
+	}
+	if !at.Childless {
+		at.Waited = *q.Timeout
 	}
 	if q.Ends != nil {
 		at.Ends = new(max(*q.Ends, j.ActorRecord().Ends))
@@ -70,7 +73,7 @@ func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *ent
 // replay cuts a page where an earlier attempt timed out. It returns that timeout if nothing precedes it.
 func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID,
 	q entropy.MailQuery, page *entropy.MailPage,
-) (*entropy.ChildClaim, error) {
+) (*entropy.ReceiveTimeout, error) {
 	if j.ActorRecord().Unclaimed == 0 || q.Timeout == nil && !q.WhileChildren {
 		return nil, nil
 	}

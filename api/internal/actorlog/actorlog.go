@@ -1,7 +1,9 @@
 // Package actorlog defines the bookkeeping that the journal stores for an actor.
 package actorlog
 
-import "time"
+import (
+	"time"
+)
 
 // ActorRecord is what an actor keeps from one attempt to the next, beside its mailbox.
 // A job's copy is replaced, never changed.
@@ -69,7 +71,14 @@ type ChildClaim struct {
 	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
 	Free    bool   `json:"free,omitempty"`    // no request holds it: the child is from a release that made no claims
 
-	Timeouts  int     `json:"timeouts,omitempty"`  // how often a receive had ended without a message after Last
-	Ends      *uint64 `json:"ends,omitempty"`      // the last child's end before that; nil if it asked for none
-	Childless bool    `json:"childless,omitempty"` // it ended because all children had
+	Timeouts []ReceiveTimeout `json:"timeouts,omitempty"` // since the previous claim
+}
+
+// ReceiveTimeout is a place in an actor's history at which it stopped receiving without a message.
+type ReceiveTimeout struct {
+	After     uint64        `json:"after,omitempty"` // the last message before it
+	Ends      *uint64       `json:"ends,omitempty"`  // the last child's end before it; nil if the actor asked for none
+	Waited    time.Duration `json:"waited_ns,omitempty"`
+	Childless bool          `json:"childless,omitempty"` // it stopped because all children had ended
+	Count     int           `json:"count"`               // how often in a row
 }

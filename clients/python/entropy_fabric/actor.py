@@ -83,7 +83,8 @@ class Actor:
                     position = seen = self._received
                 left = max(0.0, since + min(limit, rest) - time.monotonic())
                 wait = min(left, WAIT)
-                header = {"Entropy-Receive-Timeout": f"{min(left, 1e9):.3f}s"} if left < float("inf") else None
+                final = ";final" if wait == left else ""
+                header = {"Entropy-Receive-Timeout": f"{min(limit, rest, 1e9):.3f}s{final}"} if left < float("inf") else None
                 query = {"after": position, "wait": f"{wait:.3f}s", "while_children": "true" if while_children else None,
                          "ends": self._ends if ends else None}
                 try:
@@ -102,7 +103,7 @@ class Actor:
                     since = time.monotonic()
                 elif while_children and not page["children"]:
                     return
-                elif page.get("timed_out") or wait == left and time.monotonic() >= since + min(limit, rest):
+                elif page.get("timed_out") or final and time.monotonic() >= since + min(limit, rest):
                     if rest <= limit:
                         return
                     raise TimeoutError(f"no message arrived within {limit:g} s")

@@ -97,7 +97,7 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 				}
 			}
 			if timeout > 0 {
-				q.Timeout = new(time.Until(end))
+				q.Timeout, q.Final = &timeout, time.Until(end) <= q.Wait
 			}
 			page, err := s.Receive(ctx, q)
 			if err != nil || len(page.Messages) == 0 {
