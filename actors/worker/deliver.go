@@ -305,6 +305,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	for i, r := range batch {
 		items[i] = r.exit.Completion
 		items[i].Attached = r.attached
+		items[i].Decisive = items[i].Decisive && s.reg.Grants                // a control plane without grants refuses the field
 		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count a loss
 			items[i].Reason = entropy.ReasonPreempt
 		}
