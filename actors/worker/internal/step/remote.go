@@ -61,8 +61,12 @@ func (j *Job) pack(t *task) {
 		return j.isLocal(name) && (err != nil || granted || bytes.Contains(unchanged, digest(name, value)))
 	})
 	propagate.Record(t.Env)
-	if below, err := filepath.Rel(j.Workdir, t.Dir); err == nil && filepath.IsLocal(below) {
-		t.Dir = below
+	real, _ := filepath.EvalSymlinks(j.Workdir) // no path is below ""
+	for _, dir := range []string{j.Workdir, real} {
+		if below, err := filepath.Rel(dir, t.Dir); err == nil && filepath.IsLocal(below) {
+			t.Dir = below
+			break
+		}
 	}
 	t.Temp = filepath.Dir(j.Dir)
 }
@@ -81,7 +85,9 @@ func (j *Job) unpack(t *task) {
 		t.Dir = here(t.Dir)
 	}
 	if !filepath.IsAbs(t.Dir) {
-		t.Dir = filepath.Join(j.Workdir, t.Dir)
+		if t.Dir = filepath.Join(j.Workdir, t.Dir); j.Copy { // the script may have made it in the first node's copy
+			_ = os.MkdirAll(t.Dir, 0o777) // changing to it fails too
+		}
 	}
 	applySettings(t.Env)
 	if dir := t.Env["TMPDIR"]; dir != "" {
