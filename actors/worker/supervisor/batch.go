@@ -213,7 +213,8 @@ func (r *run) batchEnvironment(list []string) []string {
 	}
 	maps.Copy(env, r.batch.variables)
 	// These are not for the job.
-	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable, shipped.DeclinedVariable, shipped.TimeVariable} {
+	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable,
+		shipped.DeclinedVariable, shipped.TimeVariable, shipped.OriginVariable} {
 		delete(env, name)
 	}
 	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]

@@ -28,8 +28,9 @@ import (
 // batchCopy is the directory of a batch job that runs in a copy; see package shipped.
 type batchCopy struct {
 	shipped.Copy
-	notes  []string      // for the job's output
-	beside []os.DirEntry // what the workspace had before the job started
+	notes  []string        // for the job's output
+	beside []os.DirEntry   // what the workspace had before the job started
+	absent map[string]bool // see watchOldPaths
 }
 
 // noDirectory says why no attempt of a job can get its files.
@@ -67,6 +68,7 @@ func (r *run) restoreCopy(c *entropy.Completion) error {
 	} else if err != nil {
 		return ours(fmt.Errorf("restore the job's directory: %w", err))
 	}
+	r.watchOldPaths()
 	if r.copy.Ready, err = r.dir.Stamp(); err != nil {
 		return ours(err)
 	}

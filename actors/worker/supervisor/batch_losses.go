@@ -26,6 +26,7 @@ func (r *run) preventLosses(c *entropy.Completion) {
 	if r.rescueStrays(c); r.item.As.UID == 0 { // another account cannot write there
 		r.reportFarStrays(c)
 	}
+	r.reportOldPaths(c)
 	var lost []string
 	_ = r.item.As.Do(func() (err error) { lost, err = r.copy.MakeReadable(); return err }) // collecting the files fails too
 	if len(lost) > 0 {
@@ -90,6 +91,11 @@ func failForStrays(c *entropy.Completion, strays []string, where string) {
 		human.Some(strays, 3), where))
 }
 
+func (r *run) batchScript() []byte {
+	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(r.item.Assignment.Spec.Command[0]))) // srun has none
+	return script
+}
+
 // reportFarStrays reports new files among the workspaces. They may be another job's, so they stay
 // where they are, and fail only a job whose script or arguments name them.
 func (r *run) reportFarStrays(c *entropy.Completion) {
@@ -105,8 +111,7 @@ func (r *run) reportFarStrays(c *entropy.Completion) {
 	if len(strays) == 0 {
 		return
 	}
-	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(command[0]))) // srun has none
-	text, where := string(script)+strings.Join(command, " "), fmt.Sprintf("left in %s on worker %s", dir, r.item.Worker)
+	text, where := string(r.batchScript())+strings.Join(command, " "), fmt.Sprintf("left in %s on worker %s", dir, r.item.Worker)
 	if slices.ContainsFunc(strays, func(name string) bool { return strings.Contains(text, name) }) {
 		failForStrays(c, strays, where)
 	} else {

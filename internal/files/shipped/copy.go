@@ -93,7 +93,7 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 			now[name] = &Entry{Kind: Gone, Path: name}
 		}
 	}
-	s := State{Conflicts: c.Start.Conflicts}
+	s := State{Conflicts: c.Start.Conflicts, Copies: shorten(slices.Concat(c.Start.Copies, c.Names))}
 	for name, e := range now {
 		if e.Kind == tree.File && e.SHA256 == "" {
 			continue

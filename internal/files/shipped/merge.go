@@ -24,6 +24,7 @@ type Merge struct {
 
 	versions  map[string]map[string]*Entry // by path and mark
 	conflicts []string
+	copies    []string
 	equal     equalWrites
 	added     map[entropy.JobID]bool
 	inherited map[string]*Merge // see dependenciesOf
@@ -48,6 +49,7 @@ func (m *Merge) addState(s *State) {
 		}
 	}
 	m.conflicts = appendNew(m.conflicts, s.Conflicts...)
+	m.copies = shorten(append(m.copies, s.Copies...))
 }
 
 func appendNew(list []string, more ...string) []string {
@@ -88,6 +90,7 @@ func (m *Merge) Result() (s State, losers []Entry) {
 		s.Conflicts = append(s.Conflicts, "conflict: the same applies to "+human.Some(more, 5))
 	}
 	s.Conflicts = appendNew(s.Conflicts, append(m.equal.conflicts(), m.conflicts...)...)
+	s.Copies = m.copies
 	return s, losers
 }
 
@@ -98,6 +101,23 @@ func (e *Entry) AsidePath() string {
 		return AsideDir(job) + "/member-" + rank + "/" + e.Path
 	}
 	return AsideDir(job) + "/" + e.Path
+}
+
+// Job returns the [Name] of the job that wrote e.
+func (e *Entry) Job() string {
+	job, _, _ := strings.Cut(e.Writer, onNode)
+	return job
+}
+
+// WrittenBy reports whether one of the jobs, by [Name], wrote e or the same content at its path.
+// A job that fetches a child's file writes it again.
+func (m *Merge) WrittenBy(e *Entry, jobs map[string]bool) bool {
+	for _, other := range m.versions[e.Path] {
+		if jobs[other.Job()] && other.Version() == e.Version() {
+			return true
+		}
+	}
+	return jobs[e.Job()]
 }
 
 // onNode separates the job and the rank in Entry.Writer.

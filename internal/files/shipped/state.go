@@ -31,6 +31,8 @@ type State struct {
 	Entries []Entry `json:"entries"` // sorted by path
 	// Conflicts describe versions that were overwritten unseen. They pass down a chain.
 	Conflicts []string `json:"conflicts,omitempty"`
+	// Copies has the absolute paths at which jobs have had the directory. Its files may still name them.
+	Copies []string `json:"copies,omitempty"`
 }
 
 // Entry is one write of a path, or its deletion.

@@ -22,7 +22,7 @@ const ItemLabel = "entropy.item"
 
 // LocalVariable matches the variables that describe the host, the account or the shell of an attempt.
 var LocalVariable = lazyregexp.New(`^(_|HOME|HOSTNAME|LOGNAME|(OLD)?PWD|PATH|SHELL|SHLVL|USER|` +
-	`SLURM_(SUBMIT_HOST|UMASK|RLIMIT_STACK|PARENT_DIRS|DECLINED_FILES|SHIPPED_AT)|ENTROPY_.*)$`)
+	`SLURM_(SUBMIT_HOST|UMASK|RLIMIT_STACK|PARENT_DIRS|DECLINED_FILES|SHIPPED_AT|SHIPPED_FROM)|ENTROPY_.*)$`)
 
 // BatchLabel returns the [Label] of an sbatch job.
 func BatchLabel(dir string, env map[string]string) string {

@@ -40,12 +40,41 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 			a.Notef("warning: %d of %d members have not succeeded or were pruned; see: entropy job %s", n, j.Array.Count, cli.JobRef(j))
 		}
 	}
-	return fetchEntries(ctx, store, cli.JobRef(j), dir, slices.Concat(state.Entries, losers, merged.Members), losers)
+	entries := withoutUndone(ctx, a, dir, jobs, merged, slices.Concat(state.Entries, losers, merged.Members))
+	return fetchEntries(ctx, store, cli.JobRef(j), dir, entries, losers)
+}
+
+// withoutUndone leaves out the writes that the user has fetched and then changed or deleted, except
+// those of the jobs that the user asks for.
+func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.Job, merged *shipped.Merge, entries []shipped.Entry) []shipped.Entry {
+	record, _ := readFetchRecord(dir) // fetchEntries warns if it cannot use the record
+	asked := map[string]bool{}
+	for _, j := range jobs {
+		asked[shipped.Name(j)] = true
+	}
+	var names []string
+	entries = slices.DeleteFunc(entries, func(e shipped.Entry) bool {
+		undone := !merged.WrittenBy(&e, asked) && record.undone(ctx, e.Mark())
+		if undone && e.Kind != shipped.Gone {
+			names = append(names, e.Path+" (job "+e.Job()+")")
+		}
+		return undone
+	})
+	if len(names) > 0 {
+		a.Notef("changed or deleted since an earlier fetch, and not fetched again: %s; "+
+			"to get a file back, fetch the job that wrote it, or use entropy slurm fetch -O DIR",
+			cli.Printable(human.Some(names, 5)))
+	}
+	return entries
 }
 
 // fetchEntries writes entries to dir. It overwrites only the versions that they replace, and the losers of conflicts.
 func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
 	a := store.a
+	record, err := readFetchRecord(dir)
 	var files, others, placed []shipped.Entry
 	var aside, kept []string
 	taken := map[string]bool{}
@@ -58,7 +87,7 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
 			placed = append(placed, e)
 		case e.Kind == tree.Link && !staysInside(&e): // the job's notes name it
-		case local == nil || local.Kind != tree.Dir && (e.Supersedes(local) || isKept(losers, local)):
+		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local)):
 			if placed = append(placed, e); e.Kind == tree.File {
 				files = append(files, e)
 			} else {
@@ -84,14 +113,13 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 	if err := errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files))); err != nil {
 		return err
 	}
-	record, err := readFetchRecord(dir)
 	if placed = slices.DeleteFunc(placed, record.has); err == nil {
 		err = record.add(placed)
 	}
 	if err != nil {
 		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)
 	}
-	return restoreTimes(dir, slices.Concat(files, placed))
+	return restoreTimes(dir, slices.Concat(files, others, placed))
 }
 
 // isKept reports whether a local file is one of the versions that lost a conflict.
@@ -121,9 +149,6 @@ func localEntry(ctx context.Context, dir, name string) *shipped.Entry {
 
 // makeDirsAndLinks creates directories and links.
 func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -170,7 +195,7 @@ func downloads(files []shipped.Entry) (all []jobFiles) {
 	return all
 }
 
-// restoreTimes gives fetched files the modification times that they had in the job.
+// restoreTimes gives fetched files and directories the modification times that they had in the job.
 func restoreTimes(dir string, files []shipped.Entry) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -178,7 +203,7 @@ func restoreTimes(dir string, files []shipped.Entry) error {
 	}
 	defer root.Close()
 	for _, e := range files {
-		if e.Kind == tree.File && e.Modified != 0 {
+		if (e.Kind == tree.File || e.Kind == tree.Dir) && e.Modified != 0 {
 			_ = root.Chtimes(filepath.FromSlash(e.Path), time.Time{}, time.Unix(0, e.Modified)) // some file systems refuse
 		}
 	}

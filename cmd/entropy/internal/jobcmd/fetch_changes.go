@@ -114,6 +114,23 @@ func (r *fetchRecord) changed(ctx context.Context, f fetched) bool {
 	return r.version(ctx, f.Path) != f.Left
 }
 
+// undone reports whether some of the writes were fetched, and the directory now has none of them.
+func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool) {
+	for _, mark := range marks {
+		if f, ok := r.entries[mark]; ok {
+			if undone = r.changed(ctx, f); !undone {
+				break
+			}
+		}
+	}
+	return undone
+}
+
+// mayReplace reports whether e descends from a local file. A file that the user has reverted only looks that way.
+func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) bool {
+	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
+}
+
 // FetchedCopies returns the paths of the extra copies that fetches have made in dir, if they are unchanged.
 func FetchedCopies(ctx context.Context, dir string) map[string]bool {
 	record, _ := readFetchRecord(dir) // a fetch warns if it cannot use the record

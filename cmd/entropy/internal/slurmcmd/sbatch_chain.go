@@ -33,10 +33,11 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &chain{after: make([]*entropy.Job, len(spec.After))}
+	c := new(chain)
 	if err := b.joinOuter(ctx, service, c); err != nil {
 		return nil, err
 	}
+	c.after = make([]*entropy.Job, len(spec.After))
 	for i, d := range spec.After {
 		up, err := service.Job(ctx, d.Job)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
@@ -82,7 +83,7 @@ func (b *batchJob) joinOuter(ctx context.Context, service cli.Client, c *chain) 
 		return nil
 	}
 	spec, ref := &b.sub.Spec, cli.JobRef(b.outer)
-	follows, err := b.followsOuter(ctx, service, spec.After, map[entropy.JobID]bool{})
+	follows, err := b.followsOuter(ctx, service, func(*entropy.Job) bool { return true })
 	switch {
 	case err != nil:
 		return err
@@ -102,16 +103,36 @@ func (b *batchJob) joinOuter(ctx context.Context, service cli.Client, c *chain) 
 	if here, ok := lastingPath(b.outer, v["SLURM_SUBMIT_DIR"]); ok {
 		v["SLURM_SUBMIT_DIR"] = here
 	}
-	if follows && dir == outer.Dir.Path && spec.Project == nil { // it gets the files that the outer job ends with
-		spec.Project = b.outer.Spec.Project
+	v[shipped.OriginVariable] = strings.Join(b.dirNames(), "\n")
+	if !follows || dir != outer.Dir.Path || spec.Project != nil {
+		return nil
 	}
-	return nil
+	spec.Project = b.outer.Spec.Project // it gets the files that the outer job ends with
+	passed, err := b.followsOuter(ctx, service, func(up *entropy.Job) bool { return shipped.Is(&up.Spec) && b.sameDirectory(up) })
+	if !passed {
+		b.dependOnOuter()
+	}
+	return err
 }
 
-// followsOuter reports whether dependencies include the outer job, also through other jobs that it submitted.
-func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, after []entropy.Dependency, seen map[entropy.JobID]bool) (bool, error) {
-	for _, d := range after {
-		if array := b.outer.Spec.Array; d.Job == b.outer.ID || array != nil && d.Job == array.Of {
+// isOuter reports whether a dependency is on the outer job or its array.
+func (b *batchJob) isOuter(d entropy.Dependency) bool {
+	array := b.outer.Spec.Array
+	return d.Job == b.outer.ID || array != nil && d.Job == array.Of
+}
+
+func (b *batchJob) dependOnOuter() {
+	if spec := &b.sub.Spec; !slices.ContainsFunc(spec.After, b.isOuter) {
+		spec.After = append(spec.After, entropy.Dependency{Job: b.outer.ID, On: entropy.OnEnd})
+	}
+}
+
+// followsOuter reports whether the job waits for the outer job, directly or by way of jobs that through accepts.
+func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, through func(*entropy.Job) bool) (bool, error) {
+	seen := map[entropy.JobID]bool{}
+	for queue := slices.Clone(b.sub.Spec.After); len(queue) > 0; queue = queue[1:] {
+		d := queue[0]
+		if b.isOuter(d) {
 			return true, nil
 		}
 		if seen[d.Job] {
@@ -119,14 +140,12 @@ func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, after [
 		}
 		seen[d.Job] = true
 		up, err := service.Job(ctx, d.Job)
-		if err != nil {
+		switch code := entropy.ErrorCode(err); {
+		case code == entropy.CodeNotFound || code == entropy.CodeForbidden: // pruned, or hidden from an actor
+		case err != nil:
 			return false, err
-		}
-		if up.Parent() != b.outer.ID || up.State.Terminal() {
-			continue
-		}
-		if follows, err := b.followsOuter(ctx, service, up.Spec.After, seen); follows || err != nil {
-			return follows, err
+		case !up.State.Terminal() && through(up):
+			queue = append(queue, up.Spec.After...)
 		}
 	}
 	return false, nil

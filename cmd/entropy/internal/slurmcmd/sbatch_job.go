@@ -356,5 +356,9 @@ func (b *batchJob) setSingleton(ctx context.Context) error {
 			spec.After = append(spec.After, d)
 		}
 	}
+	// An actor lists only its descendants.
+	if j := b.outer; j != nil && j.Spec.Batch != nil && j.Spec.Name == spec.Name && j.Spec.Batch.User == spec.Batch.User {
+		b.dependOnOuter()
+	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package slurmcmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -243,11 +242,7 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		b.files = append(b.files, submit.ProjectFiles(s)...)
 	}
 	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
-	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) ||
-		slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
-		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR",
-			cli.Printable(b.dir))
-	}
+	b.warnOfOwnPath()
 	if spec.Nodes != nil {
 		b.a.Notef("each node has its own copy, and does not see what the others write while the job runs")
 	}
@@ -259,6 +254,27 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 	}
 	return b.files.Describe(spec)
 }
+
+// dirNames returns the path of the job's directory, and the shell's path for it if that differs.
+func (b *batchJob) dirNames() []string {
+	here, _ := os.Getwd() // identify has checked it
+	if real, _ := filepath.EvalSymlinks(here); real == b.dir && here != real {
+		return []string{b.dir, here}
+	}
+	return []string{b.dir}
+}
+
+func (b *batchJob) warnOfOwnPath() {
+	for _, dir := range b.dirNames() {
+		if who := shipped.NamedBy(&b.sub.Spec, b.text, dir); who != "" {
+			b.a.Notef("warning: %s names %s, which is not the copy; files written there do not come back. Use relative paths, or $SLURM_SUBMIT_DIR in the script",
+				cli.Printable(who), cli.Printable(dir))
+		}
+	}
+}
+
+var comparesTimes = lazyregexp.New(`(?m)^[^#\n]*?(\bls(?: +[^\s;&|)]+)*? +(?:-[A-Za-z1]*t[A-Za-z1]*|--sort=time)\b|` +
+	` -(?:nt|ot|newer\w*|mtime|mmin) |%T@|getmtime|st_mtime)`)
 
 var runsMake = lazyregexp.New(`(?m)^(?:[^#\n]*[;&|(])?\s*(?:srun\s+)?(make|ninja)(?:[\s;]|$)`)
 
@@ -277,6 +293,9 @@ func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
 	}
 	if m := runsMake().FindSubmatch(b.text); m != nil {
 		b.a.Notef("warning: shipped files lose their modification times, so %s may keep a stale build; list its products in .entropyignore", m[1])
+	}
+	if m := comparesTimes().FindSubmatch(b.text); m != nil {
+		b.a.Notef("warning: shipped files lose their modification times, so %q may pick the wrong one; choose files by name", strings.TrimSpace(string(m[1])))
 	}
 }
 

@@ -1,0 +1,92 @@
+package supervisor
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+)
+
+// maxSearched bounds the search of an old path, which may be a large, unrelated directory on this host.
+const maxSearched = 10_000
+
+// watchOldPaths records the paths that the directory has had for the submitter and for earlier runs,
+// and whether each is absent here. A job that has stored one may create it and write its results there.
+func (r *run) watchOldPaths() {
+	b, start := r.item.Assignment.Spec.Batch, &r.copy.Start
+	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
+		start.Copies = append(start.Copies, strings.Split(origin, "\n")...)
+	}
+	r.copy.absent = map[string]bool{}
+	_ = r.item.As.Do(func() error { // without its account, the job does not start
+		for _, dir := range append(slices.Clip(start.Copies), b.Dir.Path) {
+			_, err := os.Lstat(dir)
+			r.copy.absent[dir] = os.IsNotExist(err)
+		}
+		return nil
+	})
+}
+
+// reportOldPaths reports new files at the old paths. It only warns if they may be someone else's.
+func (r *run) reportOldPaths(c *entropy.Completion) {
+	spec := &r.item.Assignment.Spec
+	for _, dir := range slices.Sorted(maps.Keys(r.copy.absent)) {
+		var file string
+		_ = r.item.As.Do(func() error { file = r.lostFile(dir); return nil }) // collecting the files fails too
+		if file == "" {
+			continue
+		}
+		text := fmt.Sprintf("%s on worker %s was written outside the job's copy and not saved; use relative paths, also in variables and files", file, r.item.Worker)
+		if r.copy.absent[dir] && (dir != spec.Batch.Dir.Path || shipped.NamedBy(spec, r.batchScript(), dir) != "") {
+			failIfContinuing(c, text)
+		} else {
+			c.Notes = append(c.Notes, cut("warning: "+text))
+		}
+	}
+}
+
+// lostFile returns a file that was written below an old path while the job ran, or "".
+func (r *run) lostFile(dir string) (file string) {
+	if !r.copy.absent[dir] && r.inUse(dir) {
+		return ""
+	}
+	searched := 0
+	_ = filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error { // the function returns no error
+		if err == nil && d.Type().IsRegular() && !shipped.IsCache(strings.TrimPrefix(name, dir)) {
+			if info, err := d.Info(); err == nil && system.FileOf(info).Changed.After(r.copy.Ready) {
+				file = name
+			}
+		}
+		if searched++; file != "" || searched == maxSearched {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return file
+}
+
+// inUse reports whether new files in a directory are expected: it is the submitter's own or a
+// running job's, or it contains the worker's data.
+func (r *run) inUse(dir string) bool {
+	if marker := workspace.Enclosing(dir); marker != "" {
+		_, err := os.Lstat(marker)
+		return err == nil
+	}
+	b := r.item.Assignment.Spec.Batch
+	if dir != b.Dir.Path {
+		return false
+	}
+	host, _ := os.Hostname() // as sbatch read it
+	here, err := dirid.Of(dir)
+	return err != nil || here.Network || dirid.Same(&b.Dir, &here) || b.Dir.Inode == 0 && host == b.Variables["SLURM_SUBMIT_HOST"] ||
+		strings.HasPrefix(r.dir.Path(), dir+"/")
+}
