@@ -22,8 +22,8 @@ func WhileChildren(q *entropy.MailQuery) { q.WhileChildren = true }
 // Ends makes [Receive] also yield the end of each child, in one order with the messages.
 func Ends(q *entropy.MailQuery) { q.Ends = new(uint64) }
 
-// Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep]. If a child or
-// timer follows, a retry ends its loop at the same place, which the deadline of a context does not ensure.
+// Idle ends [Receive] when nothing has arrived for d, which may be 0; see [Sleep]. For a deadline
+// that each attempt must meet at the same message, use [Delay].
 func Idle(d time.Duration) ReceiveOption { return func(q *entropy.MailQuery) { q.Wait = d } }
 
 // After starts [Receive] after the message with a number, such as the one saved with a checkpoint.

@@ -75,28 +75,25 @@ func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 	}
 }
 
-// Timeouts are replayed although messages and other timeouts followed them, also after a rejection.
-func TestEarlierTimeoutsAreReplayed(t *testing.T) {
-	echo, driver := job.Define[[]int, []int]("echo"), job.Define[any, []int]("driver", job.Actor())
-	lab := entropytest.Serve(t, echo.Handle(func(_ context.Context, in []int) ([]int, error) { return in, nil }),
-		driver.Handle(func(ctx context.Context, _ any) (counts []int, err error) {
-			r := job.Current(ctx)
-			for i, options := range [][]job.ReceiveOption{{job.Idle(0)}, {job.Ends, job.WhileChildren}, {job.Idle(0)}} {
-				counts = append(counts, 0)
-				for range job.Receive[int](ctx, options...) {
-					counts[i]++
-				}
-				if r.Attempt == 1 {
-					err = errors.Join(err, r.Self().Send(ctx, []any{1, 2, "wrong type"}[i]))
-				}
+// No timeout hides a message that an attempt has received, and a retry does not mistake a
+// timer that it has received for the one that it sets.
+func TestRetryGetsWhatWasReceived(t *testing.T) {
+	driver := job.Define[any, []string]("driver", job.Actor())
+	lab := entropytest.Serve(t, driver.Handle(func(ctx context.Context, _ any) (got []string, err error) {
+		receive := func(options ...job.ReceiveOption) {
+			for m, failed := range job.Receive[string](ctx, options...) {
+				got, err = append(got, m.Body), errors.Join(err, failed)
+				break
 			}
-			counts, failed := echo.Run(ctx, r.Lab(), counts)
-			for _, wrong := range job.Receive[int](ctx, job.Idle(0)) {
-				return nil, wrong
-			}
-			return append(counts, r.Attempt), errors.Join(err, failed)
-		}))
-	if got, err := driver.Run(t.Context(), lab, nil); err != nil || !slices.Equal(got, []int{0, 1, 1, 2}) {
-		t.Errorf("got %v, %v", got, err)
+		}
+		receive(job.Idle(0))
+		err = errors.Join(err, job.Current(ctx).Self().Send(ctx, "flush", job.Delay(time.Millisecond)))
+		if receive(job.Idle(time.Minute)); job.Current(ctx).Attempt == 1 {
+			return nil, job.RetryAfter(errors.New("crash"), time.Millisecond)
+		}
+		return got, err
+	}))
+	if got, err := driver.Run(t.Context(), lab, nil); err != nil || !slices.Equal(got, []string{"flush", "flush"}) {
+		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -123,7 +123,7 @@ func (a *Actor) Receive(c *es.Context) {
 	case *claims.Claim:
 		a.onClaim(c, m)
 	case claims.Received:
-		a.onReceived(m)
+		a.onReceived(c, m)
 	case *claims.Replay:
 		c.Reply(a.onReplay(c, m))
 	case *es.Resumed:

@@ -60,10 +60,13 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 	}})
 }
 
-func (a *Actor) onReceived(m claims.Received) {
-	if m.Assignment == a.assignment {
-		a.timeouts = cmp.Or(a.timeouts, new(claims.Timeouts))
-		a.timeouts.Add(m)
+func (a *Actor) onReceived(c *es.Context, m claims.Received) {
+	if a.prepareClaims(c, m.Assignment) != nil {
+		return
+	}
+	a.timeouts = cmp.Or(a.timeouts, new(claims.Timeouts))
+	if a.timeouts.Add(m); a.claims.Outdates(m.Messages) {
+		a.onClaim(c, &claims.Claim{Assignment: m.Assignment, Refused: []string{claims.AllTimeouts}})
 	}
 }
 
@@ -71,7 +74,7 @@ func (a *Actor) onReplay(c *es.Context, m *claims.Replay) (claims.Replayed, erro
 	if err := a.prepareClaims(c, m.Assignment); err != nil {
 		return claims.Replayed{}, err
 	}
-	return a.claims.Replay(a.job, m), nil
+	return a.claims.Replay(m), nil
 }
 
 // informSave completes a save with what the indexes know.

@@ -89,6 +89,14 @@ func (j *Job) sleep(a JobAttrs, now time.Time) Decision {
 	return Decision{Events: []JobEvent{{JobSlept, now, a}, {Type: JobEligible, TS: now}}}
 }
 
+// keepSleep turns the success of an attempt that has asked to sleep into that sleep. A pipe or a
+// thread may have swallowed its exit code.
+func (c *Complete) keepSleep(j *Job) {
+	if c.Outcome == OutcomeSucceeded && j.ActorRecord().WakeAfter != nil && c.AssignmentID == j.LastAcked {
+		c.Outcome, c.Reason, c.Snooze = OutcomeFailed, ReasonExit, true
+	}
+}
+
 func (j *Job) hasNewMail() bool { return j.Mail().Last > max(j.ActorRecord().Through, j.Mail().Done) }
 
 // awake adds the end of the job's sleep, if any, to a decision.

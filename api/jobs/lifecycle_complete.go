@@ -45,6 +45,7 @@ func (c Complete) decide(j *Job, now time.Time) (Decision, error) {
 	if t.Answer != "" {
 		return Decision{Verdict: t.Answer, Repeat: true}, nil
 	}
+	c.keepSleep(j)
 	current := j.Lease != nil && j.Lease.AssignmentID == c.AssignmentID
 	switch {
 	case c.Unpublished && j.MayAccept(c.AssignmentID, c.WorkerID) == nil:

@@ -86,7 +86,7 @@ type Table struct {
 	free    map[string][]*claim // of earlier attempts, the oldest first, by work and by request; some may be held by now
 
 	timeouts []timeout // of those claims, in order
-	rejected bool      // the attempt has rejected a message, so a snooze is only its restart
+	timed    []*claim  // the claims of any attempt that have timeouts
 
 	newMail uint64 // the first message that no earlier attempt can have received; 0: none
 }
@@ -129,11 +129,12 @@ func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1]
 func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
 	case e.Type == entropy.JobStarted:
-		t.newMail, t.rejected = 0, false
-	case e.Type == entropy.JobSnoozed && !t.rejected, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
+		t.newMail = 0
+	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
 		// What follows is no retry: it waits anew, and its period counts.
+		t.forgetTimeouts()
 		for _, c := range t.all {
-			if c.Timeouts = nil; strings.HasPrefix(c.Work, Unique) {
+			if strings.HasPrefix(c.Work, Unique) {
 				c.Work = ""
 			}
 		}
@@ -142,8 +143,6 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 	case e.Type == entropy.JobMessageReplied && e.Attrs.Actor != nil && e.Attrs.Actor.Handling != nil:
 		t.begin(e.Attrs.AssignmentID)
 		t.closeCausedBy(e.Attrs.Mail.Number)
-	case e.Type == entropy.JobMessageReplied:
-		t.rejected = e.Attrs.Mail.Rejected != ""
 	case e.Type == entropy.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
 		for _, c := range e.Attrs.Actor.Claims {
@@ -174,6 +173,10 @@ func (t *Table) closeCausedBy(message uint64) {
 }
 
 func (t *Table) note(x entropy.ChildClaim) {
+	if x.Name == AllTimeouts {
+		t.forgetTimeouts()
+		return
+	}
 	c := t.all[x.Name]
 	if c == nil {
 		t.noteNew(x)
@@ -189,7 +192,7 @@ func (t *Table) note(x entropy.ChildClaim) {
 		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
 		if len(x.Timeouts) > 0 { // a save may have closed the claim that had them
-			c.Timeouts = x.Timeouts
+			c.Timeouts, t.timed = x.Timeouts, append(t.timed, c)
 		}
 	}
 	if x.Request == "" {

@@ -12,7 +12,8 @@ import (
 // an attempt that got a later message there would use that child for other work. So the timeout
 // is journaled with the next claim, and is replayed to an attempt that has yet to take that claim.
 //
-// Invariant: a wait ends early only where an earlier attempt really waited at least as long.
+// Invariant: the replay delays only messages that no attempt has received, and only for a wait that
+// is no longer than the recorded one. Nothing identifies a call, so more would be a guess.
 
 // maxTimeouts bounds the timeouts of a claim, and the count of each.
 const maxTimeouts = 100
@@ -20,10 +21,14 @@ const maxTimeouts = 100
 // Received tells a job's actor how a receive has ended.
 type Received struct {
 	Assignment entropy.AssignmentID
-	Timeout    *entropy.ReceiveTimeout // nil after a message or an end
+	Timeout    *entropy.ReceiveTimeout // nil if there are messages
+	Messages   []entropy.Mail
 }
 
-// Timeouts collects the timeouts of the running attempt for its next claim.
+// AllTimeouts, as one of Claim.Refused, forgets the recorded timeouts.
+const AllTimeouts = "timeouts"
+
+// Timeouts collects the timeouts since the running attempt's last message, for its next claim.
 type Timeouts struct {
 	list    []entropy.ReceiveTimeout
 	claimed bool // a claim has followed them
@@ -32,21 +37,19 @@ type Timeouts struct {
 
 // Add follows a receive.
 func (s *Timeouts) Add(m Received) {
-	if s.claimed {
+	if s.claimed || m.Timeout == nil {
 		*s = Timeouts{}
 	}
-	last := new(entropy.ReceiveTimeout)
-	if len(s.list) > 0 {
-		last = &s.list[len(s.list)-1]
-	}
 	if m.Timeout == nil {
-		last.Count = 1 // a loop that polls for a message may pause, which would slow the replay down
 		return
 	}
 	x := *m.Timeout
-	if x.Count = last.Count; len(s.list) > 0 && reflect.DeepEqual(x, *last) {
-		last.Count = min(last.Count+1, maxTimeouts)
-		return
+	if len(s.list) > 0 {
+		last := &s.list[len(s.list)-1]
+		if x.Count = last.Count; reflect.DeepEqual(x, *last) {
+			last.Count = min(last.Count+1, maxTimeouts)
+			return
+		}
 	}
 	x.Count = 1
 	s.list = append(s.list[max(0, len(s.list)+1-maxTimeouts):], x)
@@ -92,16 +95,30 @@ type timeout struct {
 	of *claim
 }
 
-// passed reports whether an attempt has no more use for the timeout when it makes a query.
-func (x *timeout) passed(j *entropy.Job, q *entropy.MailQuery) bool {
-	after, ends := max(j.ActorRecord().Through, j.Mail().Done), j.ActorRecord().Ends
-	if q.After != nil {
-		after = *q.After
+// follows reports whether a message or an end came after a timeout.
+func follows(x *entropy.ReceiveTimeout) func(entropy.Mail) bool {
+	return func(m entropy.Mail) bool {
+		return m.Number > x.After || m.Ended != "" && x.Ends != nil && m.Seq > *x.Ends
 	}
-	if q.Ends != nil {
-		ends = max(ends, *q.Ends)
+}
+
+// Outdates reports whether any of the messages came after a recorded timeout.
+func (t *Table) Outdates(messages []entropy.Mail) bool {
+	for _, c := range t.timed {
+		for i := range c.Timeouts {
+			if slices.ContainsFunc(messages, follows(&c.Timeouts[i])) {
+				return true
+			}
+		}
 	}
-	return x.of.held || x.of.Timeouts == nil || x.Count == 0 || after > x.After || x.Ends != nil && ends > *x.Ends
+	return false
+}
+
+func (t *Table) forgetTimeouts() {
+	for _, c := range t.timed {
+		c.Timeouts = nil
+	}
+	t.timed, t.timeouts = nil, nil
 }
 
 // covers reports whether a query would have ended in the timeout's place.
@@ -116,17 +133,14 @@ func (x *timeout) covers(q *entropy.MailQuery) bool {
 }
 
 // Replay answers m.
-func (t *Table) Replay(j *entropy.Job, m *Replay) Replayed {
+func (t *Table) Replay(m *Replay) Replayed {
 	t.begin(m.Assignment)
-	for len(t.timeouts) > 0 && t.timeouts[0].passed(j, &m.Query) {
-		t.timeouts = t.timeouts[1:]
-	}
-	i := slices.IndexFunc(t.timeouts, func(x timeout) bool { return x.covers(&m.Query) && !x.passed(j, &m.Query) })
+	i := slices.IndexFunc(t.timeouts, func(x timeout) bool { return !x.of.held && x.Count > 0 && x.covers(&m.Query) })
 	if i < 0 {
 		return Replayed{Messages: m.Messages}
 	}
 	x := &t.timeouts[i]
-	earlier := slices.DeleteFunc(m.Messages, func(mail entropy.Mail) bool { return mail.Number > x.After || mail.Ended != "" && mail.Seq > *x.Ends })
+	earlier := slices.DeleteFunc(m.Messages, follows(&x.ReceiveTimeout))
 	if len(earlier) > 0 {
 		return Replayed{Messages: earlier}
 	}

@@ -115,10 +115,10 @@ const keySkew = 10 * time.Minute
 
 // setKey gives a message its key. An actor's delayed message is claimed like a child, so that a
 // replay sets no second timer. It returns that claim, if any.
-func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string) (timer claims.Named, _ error) {
+func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string, skipped int) (timer claims.Named, _ error) {
 	who, made := entropy.PrincipalFrom(ctx), childkey.Generated(key)
 	if put.Delay > 0 && who.Role == entropy.RoleJob && key != "" {
-		r := claims.Request{Name: claims.Timer + key, Exact: made.IsZero()}
+		r := claims.Request{Name: claims.Timer + key + strings.Repeat("+", skipped), Exact: made.IsZero()}
 		if r.Work, _ = claims.Hash(to, put.Body); r.Exact { // the body is valid
 			r.Name = claims.Timer + string(operation.DerivedID("timer", string(to), key))
 		}
@@ -153,7 +153,20 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if who.Role == entropy.RoleJob {
 		put.From = entropy.JobID(who.Name)
 	}
-	timer, err := s.setKey(ctx, &put, to, m.Key)
+	return s.send(ctx, to, m.Key, put, 0)
+}
+
+// hasReceived reports whether an actor's running attempt has confirmed a message.
+func (s *Service) hasReceived(ctx context.Context, id entropy.JobID, number uint64) (bool, error) {
+	j, err := s.cfg.Jobs.FindJob(ctx, id)
+	return err == nil && number <= max(j.ActorRecord().Read, j.ActorRecord().Through), err
+}
+
+// send stores a message. A timer to the actor itself skips the equal timers of earlier attempts
+// that it has received by now, because it cannot mean those.
+func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m entropy.PutMail, skipped int) (entropy.Sent, error) {
+	put := m
+	timer, err := s.setKey(ctx, &put, to, key, skipped)
 	if err != nil {
 		return entropy.Sent{}, err
 	}
@@ -165,10 +178,17 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if !ok {
 		return entropy.Sent{Number: v.(*job.Outcome).Decision.Events[0].Attrs.Mail.Number, Created: true}, nil
 	}
+	if timer.Inherited && put.From == to && repeated.Number > 0 && !childkey.Generated(key).IsZero() {
+		if spent, err := s.hasReceived(ctx, to, repeated.Number); err != nil {
+			return entropy.Sent{}, err
+		} else if spent {
+			return s.send(ctx, to, key, m, skipped+1)
+		}
+	}
 	if timer.Inherited { // its body may vary between attempts
 		return entropy.Sent{Number: repeated.Number}, nil
 	}
-	if err = s.checkRepeat(ctx, to, repeated, m.Key, body); err != nil && timer.Name != "" {
+	if err = s.checkRepeat(ctx, to, repeated, key, put.Body); err != nil && timer.Name != "" {
 		_, failed := (&claims.Claim{Refused: []string{timer.Name}}).Send(ctx, s.cfg.Jobs.Shards) // so that the next attempt is refused too
 		err = cmp.Or(failed, err)
 	}

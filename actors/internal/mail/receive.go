@@ -49,7 +49,8 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 	if err != nil {
 		return entropy.MailPage{}, err
 	}
-	if result.Timeout = cmp.Or(result.Timeout, timeoutOf(j, q, &page)); who.Role == entropy.RoleJob && (result.Timeout != nil || len(page.Messages) > 0) {
+	result.Timeout, result.Messages = cmp.Or(result.Timeout, timeoutOf(j, q, &page)), slices.Clone(page.Messages)
+	if who.Role == entropy.RoleJob && (result.Timeout != nil || len(page.Messages) > 0) {
 		s.cfg.Jobs.Tell(string(q.JobID), result)
 	}
 	return page, nil

@@ -71,7 +71,7 @@ type ChildClaim struct {
 	Last    uint64 `json:"last,omitempty"`    // the last message that the attempt may have received by then
 	Free    bool   `json:"free,omitempty"`    // no request holds it: the child is from a release that made no claims
 
-	Timeouts []ReceiveTimeout `json:"timeouts,omitempty"` // since the previous claim
+	Timeouts []ReceiveTimeout `json:"timeouts,omitempty"` // since the previous claim or message
 }
 
 // ReceiveTimeout is a place in an actor's history at which it stopped receiving without a message.

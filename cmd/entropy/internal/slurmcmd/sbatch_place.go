@@ -207,8 +207,8 @@ func (b *batchJob) inTemporaryDir() bool {
 
 func (b *batchJob) warnOfTemporaryDir() {
 	if b.inTemporaryDir() {
-		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first. "+
-			"Wait for it, or add --ship", cli.JobRef(b.outer))
+		b.a.Notef("warning: the job runs in the temporary directory of job %s; it fails if that job ends or restarts first, "+
+			"and a restart submits it again. Wait for it, or add --ship", cli.JobRef(b.outer))
 	}
 }
 
