@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
@@ -51,9 +52,9 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 	case err == nil:
 		a.Spec.Cwd, a.Spec.Project = b.Dir.Path, nil
 	case a.Spec.Project != nil:
-	case errors.Is(err, errNoDirectory) && dirid.Deleted(&b.Dir, b.Variables[dirid.ParentsVariable]):
+	case errors.Is(err, errNoDirectory) && workspace.Enclosing(b.Dir.Path) == "" && dirid.Deleted(&b.Dir, b.Variables[dirid.ParentsVariable]):
 		return entropy.Errorf(entropy.CodeInvalid, "the job's directory %s was deleted or renamed after the job was submitted; "+
-			"restore it and retry the job; for a temporary directory, use sbatch --ship", b.Dir.Path)
+			"restore it and retry the job, or submit it from another directory", b.Dir.Path)
 	case b.Dir.Inode != 0 && (errors.Is(err, errNoDirectory) || errors.Is(err, errOtherDirectory)):
 		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; if it was deleted or replaced, submit the job again, "+
 			"and if the worker does not share it, use sbatch --ship", b.Dir.Path, err)
