@@ -210,7 +210,11 @@ func (d *directory) yieldToProject() error {
 			unseen = append(unseen, e)
 			return true
 		}
-		changed = append(changed, fmt.Sprintf("%s (job %s)", e.Path, e.Writer))
+		text := fmt.Sprintf("%s (job %s)", e.Path, e.Writer)
+		if own == nil {
+			text += ", which is absent because you deleted or ignore it"
+		}
+		changed = append(changed, text)
 		return true
 	})
 	if len(changed) > 0 {

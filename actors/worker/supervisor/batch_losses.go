@@ -115,7 +115,13 @@ func (r *run) reportFarStrays(c *entropy.Completion) {
 	if slices.ContainsFunc(strays, func(name string) bool { return strings.Contains(text, name) }) {
 		failForStrays(c, strays, where)
 	} else {
-		c.Notes = append(c.Notes, cut(fmt.Sprintf("warning: %s, outside the shipped directory, changed while the job ran and was not saved (%s)",
-			human.Some(strays, 3), where)))
+		r.warnOfLoss(c, fmt.Sprintf("%s, outside the shipped directory, changed while the job ran and was not saved (%s)",
+			human.Some(strays, 3), where))
 	}
+}
+
+// warnOfLoss warns the job's owner, and whoever waits for or fetches a later job of its chain.
+func (r *run) warnOfLoss(c *entropy.Completion, text string) {
+	c.Notes = append(c.Notes, cut("warning: "+text))
+	r.copy.Start.Conflicts = append(r.copy.Start.Conflicts, cut(text))
 }

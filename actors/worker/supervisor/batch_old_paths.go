@@ -49,7 +49,7 @@ func (r *run) reportOldPaths(c *entropy.Completion) {
 		if r.copy.absent[dir] && (dir != spec.Batch.Dir.Path || shipped.NamedBy(spec, r.batchScript(), dir) != "") {
 			failIfContinuing(c, text)
 		} else {
-			c.Notes = append(c.Notes, cut("warning: "+text))
+			r.warnOfLoss(c, text)
 		}
 	}
 }

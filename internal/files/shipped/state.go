@@ -29,7 +29,7 @@ const Gone = 'x'
 // State lists how a directory differs from the project.
 type State struct {
 	Entries []Entry `json:"entries"` // sorted by path
-	// Conflicts describe versions that were overwritten unseen. They pass down a chain.
+	// Conflicts describe versions that were overwritten unseen, and files that may be lost. They pass down a chain.
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Copies has the absolute paths at which jobs have had the directory. Its files may still name them.
 	Copies []string `json:"copies,omitempty"`

@@ -90,7 +90,7 @@ func (s batchStore) merge(ctx context.Context, jobs []*entropy.Job) (*shipped.Me
 func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 	said := map[string]bool{}
 	for _, text := range warnings {
-		said[text], said["member 0: "+text] = true, true
+		said[text], said["member 0: "+text], said["warning: "+text] = true, true, true
 		a.Notef("warning: %s", cli.Printable(text))
 	}
 	for _, j := range jobs {

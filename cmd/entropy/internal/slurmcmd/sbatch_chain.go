@@ -46,11 +46,16 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 		if err != nil {
 			return nil, err
 		}
-		if up.Spec.Batch == nil || d.Into != "" {
-			continue
+		if up.Spec.Batch != nil && d.Into == "" {
+			c.after[i] = up
 		}
-		switch c.after[i] = up; {
-		case !b.sameDirectory(up):
+	}
+	if err := b.addImplied(ctx, service, c); err != nil {
+		return nil, err
+	}
+	for _, up := range c.after {
+		switch {
+		case up == nil || !b.sameDirectory(up):
 		case ranInPlace(up):
 			if !up.State.Terminal() {
 				c.inPlace = up

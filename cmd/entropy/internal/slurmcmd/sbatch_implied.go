@@ -15,23 +15,16 @@ import (
 // maxNamesakes bounds the ended jobs whose files a singleton gets.
 const maxNamesakes = 100
 
-// addImplied makes a shipped job depend on the jobs whose files it would find in a shared directory,
+// addImplied makes a job depend on the shipped jobs whose files it would find in a shared directory,
 // although it does not name them: the retries of its dependencies, and a singleton's ended namesakes.
-func (b *batchJob) addImplied(ctx context.Context, c *chain) error {
+func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain) error {
 	spec := &b.sub.Spec
-	if spec.Project == nil {
-		return nil
-	}
-	service, err := b.a.Connect()
-	if err != nil {
-		return err
-	}
 	implied, err := b.namesakes(ctx, service)
 	if err != nil {
 		return err
 	}
 	for _, up := range c.after {
-		if up == nil || up.FinishedAt == nil || !b.sameDirectory(up) {
+		if up == nil || !shipped.Is(&up.Spec) || up.FinishedAt == nil || !b.sameDirectory(up) {
 			continue
 		}
 		retries, err := shipped.Retries(ctx, service.Jobs, up, *up.FinishedAt)
@@ -56,7 +49,7 @@ func (b *batchJob) addImplied(ctx context.Context, c *chain) error {
 			c.after, refs = append(c.after, up), append(refs, cli.JobRef(up))
 		}
 	}
-	if len(refs) > 0 {
+	if len(refs) > 0 && !b.trustsPath() {
 		b.inform("the job also continues with the files of job %s (a retry of a dependency, or an earlier job of this name)", human.Some(refs, 5))
 	}
 	return nil
@@ -81,14 +74,17 @@ func (b *batchJob) namesakes(ctx context.Context, service cli.Client) (ids []ent
 		if j.Spec.Array != nil {
 			id = j.Spec.Array.Of
 		}
-		if !shipped.Is(&j.Spec) || j.Spec.Batch.User != spec.Batch.User || !b.sameDirectory(j) || slices.Contains(ids, id) || b.dependsOn(id) && !isSingleton(j) {
+		if j.Spec.Batch == nil || j.Spec.Batch.User != spec.Batch.User || !b.sameDirectory(j) || slices.Contains(ids, id) || b.dependsOn(id) && !isSingleton(j) {
 			continue
 		}
 		if len(ids) == maxNamesakes {
 			b.a.Notef("warning: this job gets the files of only the last %d ended jobs of its name; fetch the others first", maxNamesakes)
 			break
 		}
-		if ids = append(ids, id); isSingleton(j) && j.Spec.RetryOf == "" {
+		if shipped.Is(&j.Spec) {
+			ids = append(ids, id)
+		}
+		if isSingleton(j) && j.Spec.RetryOf == "" {
 			break
 		}
 	}

@@ -84,9 +84,6 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 		return err
 	}
 	b.warnOfLimits(report)
-	if err := b.addImplied(ctx, chain); err != nil {
-		return err
-	}
 	if err := b.takeResults(chain); err != nil {
 		return err
 	}
