@@ -81,8 +81,8 @@ func TestStart(t *testing.T) {
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 7 || out.String() != "two  words\n" || bad.String() != "bad\n" {
 		t.Errorf("%v, output %q, errors %q", err, &out, &bad)
 	}
-	said, err := a.start("member-0", "true").CombinedOutput()
-	if err == nil || !strings.Contains(string(said), "not another member") {
+	said, err := a.start("member-2", "true").CombinedOutput()
+	if err == nil || !strings.Contains(string(said), "not a member") {
 		t.Errorf("%v: %s", err, said)
 	}
 }

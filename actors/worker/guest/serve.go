@@ -14,6 +14,9 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 )
 
 // helloPatience bounds how long somebody who connects may take to prove who they are.
@@ -110,23 +113,19 @@ func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, reading *sy
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return 0, err
 	}
-	if err := cmd.Start(); err != nil {
+	group, err := procgroup.Start(cmd)
+	if err != nil {
 		return 0, err
 	}
-	ended := make(chan struct{})
 	reading.Go(func() {
 		for {
 			var m input
 			if err := in.Decode(&m); err != nil {
-				select {
-				case <-ended:
-				default:
-					_ = cmd.Process.Signal(syscall.SIGTERM)
-				}
+				group.Signal(syscall.SIGTERM)
 				return
 			}
 			if m.Signal != 0 {
-				_ = cmd.Process.Signal(syscall.Signal(m.Signal)) // it may have ended
+				group.Signal(syscall.Signal(m.Signal))
 				continue
 			}
 			if _, err := stdin.Write(m.Data); err != nil || m.End {
@@ -138,10 +137,6 @@ func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, reading *sy
 	streams.Go(func() { copyOut(1, stdout, send) })
 	streams.Go(func() { copyOut(2, stderr, send) })
 	streams.Wait()
-	_ = cmd.Wait() // its state says more
-	close(ended)
-	if s, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && s.Signaled() {
-		return 128 + int(s.Signal()), nil // as a shell does
-	}
-	return cmd.ProcessState.ExitCode(), nil
+	group.Wait()
+	return rsh.ExitCode(cmd.ProcessState), nil
 }

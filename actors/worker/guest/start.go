@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -39,7 +40,7 @@ type output struct {
 	Stopped bool // the member was being stopped when it ended
 }
 
-// start has another member carry out a command, and returns its exit code. Its arguments are
+// start has a member carry out a command, and returns its exit code. Its arguments are
 // those that launchers give ssh: options, of which all are ignored, a host, and words that
 // are a command of the shell together.
 func (p *Pass) start(args []string) (int, error) {
@@ -47,9 +48,16 @@ func (p *Pass) start(args []string) (int, error) {
 	for i := range p.Places {
 		addresses[i] = p.Places[i].Address
 	}
-	rank, command, err := rsh.Parse(args, addresses, p.Rank)
+	ask := func(rank int, command string, stdout io.Writer) error {
+		_, err := p.run(rank, Command{Shell: command, Task: true, Stdin: strings.NewReader(""), Stdout: stdout, Stderr: io.Discard})
+		return err
+	}
+	rank, command, err := rsh.Members{Own: p.Rank, Addresses: addresses, Ask: ask}.Parse(args)
 	if err != nil {
 		return 0, err
+	}
+	if rank == p.Rank {
+		return rsh.RunHere(command)
 	}
 	return p.run(rank, Command{Shell: command, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/dirlock"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
 )
 
 // lockDirectory waits until no other copy of a batch job runs in its shared directory, and suspends the run
@@ -138,11 +139,11 @@ func (r *run) tether(c *entropy.Completion) (release func()) {
 	if r.batch == nil || r.inCopy() {
 		return func() {}
 	}
-	release, err := killGroupAtExit(r.tree.leader)
+	tether, err := procgroup.KillAtExit(r.tree.leader)
 	if err != nil {
 		return func() { c.Notes = append(c.Notes, cut("it could have outlived its supervisor: "+err.Error())) }
 	}
-	return release
+	return tether.Close
 }
 
 func (r *run) signalAll(signal unix.Signal) {

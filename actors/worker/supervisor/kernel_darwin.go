@@ -76,5 +76,3 @@ func environOf(pid int) []byte {
 }
 
 func userOf(int) int { return -1 }
-
-func killGroupAtExit(int) (release func(), err error) { return func() {}, nil }

@@ -259,22 +259,3 @@ func userOf(pid int) int {
 	}
 	return int(st.Uid)
 }
-
-// killGroupAtExit has the kernel kill a process group when this process ends or calls release.
-// Closing either end of a pipe signals the owner of the other; see F_SETSIG in fcntl(2).
-func killGroupAtExit(group int) (release func(), err error) {
-	var ends [2]int
-	if err := unix.Pipe2(ends[:], unix.O_CLOEXEC); err != nil {
-		return nil, err
-	}
-	release = func() { _, _ = unix.Close(ends[0]), unix.Close(ends[1]) }
-	for _, set := range [][2]int{{unix.F_SETOWN, -group}, {unix.F_SETSIG, int(unix.SIGKILL)}, {unix.F_SETFL, unix.O_ASYNC}} {
-		for _, fd := range ends {
-			if _, err := unix.FcntlInt(uintptr(fd), set[0], set[1]); err != nil {
-				release()
-				return nil, err
-			}
-		}
-	}
-	return release, nil
-}

@@ -285,9 +285,10 @@ func (r *run) spawn(b *slot) error {
 	if r.reason != "" {
 		return errors.New("stopped before it started")
 	}
+	session := r.box == nil && (r.batch != nil || r.item.Assignment.LaunchesFirst())
 	attr := &syscall.ProcAttr{Dir: r.workdir(), Env: p.env,
 		Files: []uintptr{r.e.null.Fd(), b.out.w.Fd(), b.err.w.Fd()},
-		Sys:   &syscall.SysProcAttr{Setpgid: true}}
+		Sys:   &syscall.SysProcAttr{Setpgid: !session, Setsid: session}}
 	if err := r.console.connect(attr, b.out.w); err != nil {
 		return fmt.Errorf("attach the client: %w", err)
 	}
@@ -312,7 +313,7 @@ func (r *run) spawn(b *slot) error {
 		return r.item.As.Do(func() error { return r.denied(notRun(p.path, attr.Dir, err)) })
 	}
 	r.console.started()
-	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid,
+	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, session: session,
 		began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
 	if b.cgroup == nil {
 		r.rememberProcess(pid, asked)

@@ -64,6 +64,13 @@ func (p process) alive() bool {
 
 // deliver holds mu throughout, so that the leader is not reaped meanwhile.
 func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
+	var missed bool
+	defer func() { // without mu, because the output file may hang
+		if missed {
+			r.batch.files.say("slurmstepd: warning: " + unix.SignalName(number) + " reached no task, because no srun is running; " +
+				"for the script or mpirun, use --signal=B:... or scancel --batch\n")
+		}
+	}()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.tree == nil || r.ended {
@@ -76,6 +83,7 @@ func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 		targets = receivers(all, number, caughtSignals, time.Since(r.tree.began))
 	case how.Steps && r.batch != nil:
 		targets, sent = slices.DeleteFunc(slices.Collect(maps.Values(all)), func(p process) bool { return !r.batch.job.IsStep(p.pid) }), true
+		missed = len(targets) == 0 && r.item.Assignment.Rank == 0
 	}
 	for _, p := range targets {
 		if p.pid != 0 && p.alive() {

@@ -21,6 +21,7 @@ type tree struct {
 	cgroup   *cgroup
 	children *children
 	client   bool // the leader passes signals on to a container
+	session  bool // the leader has its own session, in which tasks have their own groups
 	user     int  // a user that the run has for itself; 0: none
 	killed   bool // something outlived the leader, and may have to be reaped here
 	vacant   bool // no other process was left when the leader had ended
@@ -31,15 +32,41 @@ func (t *tree) term() {
 	if t.client && t.termContained() {
 		return
 	}
-	_ = unix.Kill(-t.leader, unix.SIGTERM)
+	groups := t.groups()
+	for _, group := range groups {
+		_ = unix.Kill(-group, unix.SIGTERM)
+	}
 	if t.cgroup == nil || t.client {
 		return
 	}
 	for _, pid := range t.cgroup.pids() {
-		if pg, err := unix.Getpgid(pid); err == nil && pg != t.leader {
+		if pg, err := unix.Getpgid(pid); err == nil && !slices.Contains(groups, pg) {
 			_ = unix.Kill(pid, unix.SIGTERM)
 		}
 	}
+}
+
+// groups returns the leader's process group and, if no other run can share them, the run's other groups.
+func (t *tree) groups() []int {
+	groups := []int{t.leader}
+	if !t.session {
+		return groups
+	}
+	all, _ := t.processes()
+	for pid := range all {
+		if group, err := unix.Getpgid(pid); err == nil && !slices.Contains(groups, group) && (t.inSession(pid) || all[group].pid != 0) {
+			groups = append(groups, group)
+		}
+	}
+	return groups
+}
+
+func (t *tree) inSession(pid int) bool {
+	if !t.session {
+		return false
+	}
+	session, err := unix.Getsid(pid)
+	return err == nil && session == t.leader
 }
 
 // termContained sends TERM to the first process of the container, as its client would,
@@ -112,7 +139,7 @@ func (t *tree) orphans() []int {
 
 // owns reports whether a process belongs to the run, wherever it has gone.
 func (t *tree) owns(pid int) bool {
-	return t.user != 0 && userOf(pid) == t.user || assignmentOf(pid, t.spool) == t.id
+	return t.inSession(pid) || t.user != 0 && userOf(pid) == t.user || assignmentOf(pid, t.spool) == t.id
 }
 
 // strays returns the orphans that left the group but belong to the run.

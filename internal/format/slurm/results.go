@@ -8,6 +8,9 @@ import (
 // Version is what the commands print for --version. Tools read the number to choose their options.
 const Version = "slurm 22.05.8"
 
+// MPITypes is what srun prints for --mpi=list.
+const MPITypes = "MPI plugin types are...\n\tnone"
+
 // A job that runs in a copy of its directory gets the files of its dependencies in directories with
 // these prefixes, and its worker moves them into the copy.
 const (

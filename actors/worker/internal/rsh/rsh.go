@@ -4,19 +4,23 @@ package rsh
 
 import (
 	"errors"
-	"fmt"
 	"os"
+	"os/exec"
+	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
 )
 
 // Name returns the name of a member in the host files of launchers.
 func Name(rank int) string { return "member-" + strconv.Itoa(rank) }
 
 // Parse reads the arguments of ssh: options, which are ignored, a host, and the words of a shell
-// command. Addresses are those of the job's members, and own is the rank of this one.
-func Parse(args, addresses []string, own int) (rank int, command string, err error) {
+// command.
+func (m Members) Parse(args []string) (rank int, command string, err error) {
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		args = args[1:]
 	}
@@ -24,12 +28,35 @@ func Parse(args, addresses []string, own int) (rank int, command string, err err
 		return 0, "", errors.New("usage: HOST COMMAND")
 	}
 	host := args[0][strings.IndexByte(args[0], '@')+1:]
-	for rank, address := range addresses {
-		if rank != own && (host == Name(rank) || host == address) {
-			return rank, strings.Join(withAddress(args[1:], addresses[own]), " "), nil
-		}
+	rank, err = m.find(host)
+	return rank, strings.Join(withAddress(args[1:], m.Addresses[m.Own]), " "), err
+}
+
+// RunHere runs a command that is addressed to this member, and returns its exit code.
+func RunHere(command string) (int, error) {
+	cmd := exec.Command("/bin/sh", "-c", command)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a background group could not read a terminal
+	term := make(chan os.Signal, 1)
+	signal.Notify(term, syscall.SIGTERM) // dying of it would kill the command without a grace period
+	group, err := procgroup.Start(cmd)
+	if err != nil {
+		return 0, err
 	}
-	return 0, "", fmt.Errorf("%s is not another member of this job; the other members are %s to %s", args[0], Name(1), Name(len(addresses)-1))
+	go func() {
+		<-term
+		group.Signal(syscall.SIGTERM)
+	}()
+	group.Wait()
+	return ExitCode(cmd.ProcessState), nil
+}
+
+// ExitCode returns the exit code that a shell would report.
+func ExitCode(state *os.ProcessState) int {
+	if s, ok := state.Sys().(syscall.WaitStatus); ok && s.Signaled() {
+		return 128 + int(s.Signal())
+	}
+	return state.ExitCode()
 }
 
 // withAddress replaces this host's name in words of the form NAME:PORT. The other hosts may not know it.

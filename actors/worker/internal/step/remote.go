@@ -144,13 +144,20 @@ func (j *Job) remoteShell(args []string) (int, error) {
 	if len(args) > 0 && (args[0] == "--nodelist" || args[0] == "-N") { // from mpiexec -launcher slurm
 		return j.srun(append([]string{"--mpi=none", "--overlap"}, args...))
 	}
-	addresses := make([]string, len(j.Nodes))
+	addresses, names := make([]string, len(j.Nodes)), make([]string, len(j.Nodes))
 	for i, n := range j.Nodes {
-		addresses[i] = n.Address
+		addresses[i], names[i] = n.Address, n.Name
 	}
-	rank, command, err := rsh.Parse(args, addresses, j.Rank)
+	ask := func(rank int, command string, stdout io.Writer) error {
+		_, err := guest.Run(j.Pass, rank, guest.Command{Shell: command, Task: true, Stdin: strings.NewReader(""), Stdout: stdout, Stderr: io.Discard})
+		return err
+	}
+	rank, command, err := rsh.Members{Own: j.Rank, Addresses: addresses, Nodes: names, Ask: ask}.Parse(args)
 	if err != nil {
 		return exitNoShell, err
+	}
+	if rank == j.Rank {
+		return rsh.RunHere(command)
 	}
 	t := &task{Argv: []string{"/bin/sh", "-c", command}, Dir: j.Workdir, Env: envMap(os.Environ()), rank: rank, shell: true,
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}

@@ -37,6 +37,9 @@ func (j *Job) srun(args []string) (int, error) {
 	case o.Has("version"):
 		fmt.Println(slurm.Version)
 		return 0, nil
+	case o["mpi"] == "list":
+		fmt.Println(slurm.MPITypes)
+		return 0, nil
 	case len(command) == 0:
 		return 1, errors.New("no command given to execute")
 	}

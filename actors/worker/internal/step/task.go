@@ -10,6 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 // task is one process of a step. Its exported fields are sent to the node that runs it.
@@ -25,12 +28,12 @@ type task struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	done           func() // flushes its output and closes its input
-	terminal       bool   // with --pty: it has srun's terminal
+	terminal       bool   // it has srun's terminal
 	detached       bool   // with --pty: another task has
 	shell          bool   // it is a command of the remote shell, and belongs to no step
 
-	process *os.Process         // of a task on this node
-	signals chan syscall.Signal // of a task on another node
+	send    func(syscall.Signal) // signals a task on this node
+	signals chan syscall.Signal  // of a task on another node
 }
 
 const (
@@ -54,17 +57,16 @@ func (j *Job) start(t *task, ends chan<- end) {
 	path, err := t.lookPath(t.Argv[0])
 	cmd := &exec.Cmd{Path: path, Args: t.Argv, Env: j.environment(t), Dir: t.Dir, Stdin: t.stdin,
 		Stdout: t.stdout, Stderr: t.stderr, SysProcAttr: endWithParent(), WaitDelay: outputWait}
-	cmd.SysProcAttr.Setsid = t.detached
+	var wait func()
 	if err == nil {
-		err = cmd.Start()
+		wait, err = t.launch(cmd)
 	}
 	if err != nil {
 		finish(exitNotRun, err)
 		return
 	}
-	t.process = cmd.Process
 	go func() {
-		_ = cmd.Wait() // its state says more
+		wait()
 		if s := cmd.ProcessState.Sys().(syscall.WaitStatus); s.Signaled() {
 			name := s.Signal().String()
 			finish(128+int(s.Signal()), errors.New(strings.ToUpper(name[:1])+name[1:]))
@@ -74,13 +76,32 @@ func (j *Job) start(t *task, ends chan<- end) {
 	}()
 }
 
+// launch starts a task in its own process group. One that reads srun's terminal has to stay in the foreground group.
+func (t *task) launch(cmd *exec.Cmd) (wait func(), err error) {
+	_, interactive := terminal.Is(os.Stdin)
+	if t.terminal = interactive && t.stdin == os.Stdin; t.terminal {
+		if err := cmd.Start(); err != nil {
+			return nil, err
+		}
+		t.send = func(s syscall.Signal) { _ = cmd.Process.Signal(s) } // it may have ended
+		return func() { _ = cmd.Wait() }, nil                         // its state says more
+	}
+	cmd.SysProcAttr.Setsid = interactive // reading /dev/tty would stop a background group
+	group, err := procgroup.Start(cmd)
+	if err != nil {
+		return nil, err
+	}
+	t.send = group.Signal
+	return group.Wait, nil
+}
+
 // signal signals a task. Skip means that its worker does that.
 func (t *task) signal(s syscall.Signal, skip bool) {
 	switch {
 	case skip:
 	case t.terminal && (s == syscall.SIGINT || s == syscall.SIGQUIT): // the terminal has sent it
-	case t.process != nil:
-		_ = t.process.Signal(s) // it may have ended
+	case t.send != nil:
+		t.send(s)
 	default:
 		select {
 		case t.signals <- s:

@@ -54,6 +54,8 @@ func slurmCommand(a *cli.App, c *cobra.Command, table slurm.Table, run func(ctx 
 			return c.Help()
 		case o.Has("version"):
 			return a.Printf("%s\n", slurm.Version)
+		case o["mpi"] == "list":
+			return a.Printf("%s\n", slurm.MPITypes)
 		}
 		for name, value := range global {
 			*value = cmp.Or(o[name], *value)
