@@ -164,6 +164,9 @@ func (r *run) launching() (env []string) {
 	if r.item.As.UID == 0 && os.Geteuid() == 0 { // mpirun refuses to run as root, which is its worker's decision
 		list = append(list, variable{"OMPI_ALLOW_RUN_AS_ROOT", "1"}, variable{"OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1"})
 	}
+	if a.Spec.Batch != nil { // for a host file without slots=N; the default is all cores
+		list = append(list, variable{"OMPI_MCA_orte_set_default_slots", strconv.Itoa(slotsOf(a, 0))})
+	}
 	if r.shared != "" {
 		list = append(list, variable{"PWD", r.shared})
 	}
