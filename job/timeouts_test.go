@@ -52,6 +52,9 @@ func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 		for i := 0; i < 3 && r.Attempt == 1; i++ {
 			order()
 		}
+		if saves&(2|4) == 0 { // other work before the loop changes nothing
+			err = errors.Join(err, r.Self().Send(ctx, r.Attempt, job.Delay(time.Hour)))
+		}
 		for step := 0; ; {
 			for m, failed := range job.Receive[int](ctx, stop) {
 				orders, err = append(orders, m.Body), errors.Join(err, failed)

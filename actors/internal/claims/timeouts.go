@@ -63,7 +63,9 @@ func (s *Timeouts) Apply(e *entropy.JobEvent) {
 	case entropy.JobChildrenClaimed:
 		s.claimed, s.open = true, true
 	case entropy.JobStateSaved, entropy.JobCheckpointed: // the next attempt may start with the last receive again
-		s.list, s.open = s.list[max(0, len(s.list)-1):], false
+		if s.list, s.open = s.list[max(0, len(s.list)-1):], false; len(s.list) > 0 {
+			s.list[0].Saved = true
+		}
 	}
 }
 
@@ -148,15 +150,16 @@ func (t *Table) Replay(m *Replay) Replayed {
 	return Replayed{Timeout: new(x.ReceiveTimeout)}
 }
 
-// noteNew stops the replay if a new claim shows that the attempt has taken another course.
+// noteNew drops the timeouts from before a save at a new claim: the attempt may have started behind
+// them, and have asked for other work in place of their child.
 func (t *Table) noteNew(c entropy.ChildClaim) {
-	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // a key may name a child from before the last save
+	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // a key may name a child from before the save
 		return
 	}
-	for _, x := range t.timeouts {
-		if !x.of.held {
+	t.timeouts = slices.DeleteFunc(t.timeouts, func(x timeout) bool {
+		if x.Saved && !x.of.held {
 			x.of.Timeouts = nil
 		}
-	}
-	t.timeouts = nil
+		return x.Saved
+	})
 }

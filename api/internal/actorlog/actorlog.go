@@ -81,4 +81,5 @@ type ReceiveTimeout struct {
 	Waited    time.Duration `json:"waited_ns,omitempty"`
 	Childless bool          `json:"childless,omitempty"` // it stopped because all children had ended
 	Count     int           `json:"count"`               // how often in a row
+	Saved     bool          `json:"saved,omitempty"`     // a save followed, so a retry may start behind it
 }

@@ -84,7 +84,8 @@ var errUnchanged = errors.New("the counter stays as it is")
 // position's lock, which reply needs, and so starts over if another command has moved the position.
 func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
 	chosen, end := q.After != nil, time.Now().Add(timeout)
-	err := poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
+	var confirmed bool // the control plane knows of the timeout
+	try := func(ctx context.Context, wait time.Duration) (_ bool, err error) {
 		for q.Wait = wait; ; q.Wait = 0 {
 			if !chosen {
 				if q.After, err = position(a, receivedCounter); err != nil {
@@ -101,13 +102,18 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 			}
 			page, err := s.Receive(ctx, q)
 			if err != nil || len(page.Messages) == 0 {
+				confirmed = err == nil && (q.Final || page.TimedOut)
 				return false, cmp.Or(err, endOfWait(&q, &page))
 			}
 			if err = takeMail(ctx, a, s, &q, &page.Messages[0], chosen); !errors.Is(err, errUnchanged) {
 				return true, err
 			}
 		}
-	})
+	}
+	err := poll(ctx, a, timeout, try)
+	if errors.Is(err, errPollTimeout) && !confirmed { // a request that was repeated after a restart outlasts the timeout
+		err = poll(ctx, a, time.Nanosecond, try)
+	}
 	switch {
 	case errors.Is(err, errPollTimeout):
 		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
