@@ -16,7 +16,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Copy is a job's directory on one node.
@@ -126,7 +125,7 @@ func (x Index) throughLink(name string) bool {
 func (c *Copy) list() (Index, error) {
 	now := Index{}
 	return now, c.walk(func(root *os.Root, name string, info fs.FileInfo) error {
-		changed := system.FileOf(info).Changed.UnixNano()
+		changed := changedAt(info)
 		switch info.Mode().Type() {
 		case 0:
 			now[name] = &Entry{Kind: tree.File, Path: name, Modified: info.ModTime().UnixNano(), Changed: changed}

@@ -9,26 +9,31 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// Retries returns the jobs submitted since a time that run j again, directly or not. It returns none
-// for an array, because a [Store] follows the retries of its members.
+// Retries returns the jobs and arrays submitted since a time that run j again, directly or not. Of an
+// array it returns those that repeat a success, since any time; a [Store] follows the others.
 func Retries(ctx context.Context, list func(context.Context, entropy.JobFilter) (entropy.JobPage, error),
 	j *entropy.Job, since time.Time,
-) ([]entropy.JobID, error) {
+) (ids []entropy.JobID, _ error) {
 	if j.Array != nil {
-		return nil, nil
+		since = j.CreatedAt
 	}
-	retries := map[entropy.JobID][]entropy.JobID{}
-	for later, err := range pages.Jobs(ctx, list, entropy.JobFilter{OmitEnv: true, Fold: true, Name: j.Spec.Name, Tenant: j.TenantName(), Since: since}) {
-		if err != nil {
-			return nil, err
+	later, err := pages.Collect(pages.Jobs(ctx, list, entropy.JobFilter{OmitEnv: true, Fold: true, Name: j.Spec.Name, Tenant: j.TenantName(), Since: since}))
+	wanted := map[entropy.JobID]bool{j.ID: j.Array == nil || j.State == entropy.Succeeded} // by run, whether its retries are
+	for _, run := range slices.Backward(later) {
+		id := run.ID
+		if run.Spec.Array != nil {
+			id = run.Spec.Array.Of
 		}
-		if later.ID != j.ID {
-			retries[later.Spec.RetryOf] = append(retries[later.Spec.RetryOf], later.ID)
+		want, isRetry := wanted[run.Spec.RetryOf]
+		if run.ID != j.ID && (isRetry || id == j.ID) {
+			wanted[run.ID] = want || run.State == entropy.Succeeded
+		}
+		if j.Array == nil {
+			id = run.ID
+		}
+		if want && !slices.Contains(ids, id) {
+			ids = append(ids, id)
 		}
 	}
-	ids := slices.Clone(retries[j.ID])
-	for i := 0; i < len(ids); i++ {
-		ids = append(ids, retries[ids[i]]...)
-	}
-	return ids, nil
+	return ids, err
 }

@@ -39,6 +39,13 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 		if n := j.Array.Count - len(succeeded); n > 0 {
 			a.Notef("warning: %d of %d members have not succeeded or were pruned; see: entropy job %s", n, j.Array.Count, cli.JobRef(j))
 		}
+		again, err := shipped.Retries(ctx, service.Jobs, j, j.CreatedAt)
+		if err != nil {
+			return err
+		}
+		for _, id := range again {
+			a.Notef("warning: work that had succeeded was run again; for the newer files, run: entropy slurm fetch %s", id)
+		}
 	}
 	entries := withoutUndone(ctx, a, dir, jobs, merged, slices.Concat(state.Entries, losers, merged.Members))
 	return fetchEntries(ctx, store, cli.JobRef(j), dir, entries, losers)

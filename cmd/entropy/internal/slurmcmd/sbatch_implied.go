@@ -1,6 +1,7 @@
 package slurmcmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -24,10 +25,10 @@ func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain)
 		return err
 	}
 	for _, up := range c.after {
-		if up == nil || !shipped.Is(&up.Spec) || up.FinishedAt == nil || !b.sameDirectory(up) {
+		if up == nil || !shipped.Is(&up.Spec) || up.FinishedAt == nil && up.Array == nil || !b.sameDirectory(up) {
 			continue
 		}
-		retries, err := shipped.Retries(ctx, service.Jobs, up, *up.FinishedAt)
+		retries, err := shipped.Retries(ctx, service.Jobs, up, *cmp.Or(up.FinishedAt, &up.CreatedAt))
 		if err != nil {
 			return err
 		}

@@ -285,6 +285,10 @@ func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
 		b.a.Notef("warning: the control plane is of an earlier release, so a requeued job starts over without its files, " +
 			"and conflicts in a chain are not reported; upgrade it")
 	}
+	if array := b.sub.Array; array != nil && (array.MaxRunning == 1 || b.script.Translation.IsSingleton()) {
+		b.a.Notef("warning: the members of a shipped array do not get each other's files, even one at a time; " +
+			"to continue from the previous run, submit separate jobs with --dependency=singleton")
+	}
 	if spec.Nodes != nil && spec.Checkpoint != nil {
 		b.a.Notef("warning: checkpoints do not include the directories of the nodes after the first")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -147,6 +148,10 @@ func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) 
 		again, err := s.service.Retry(ctx, r.ID, entropy.Operation{ID: op})
 		if err == nil {
 			s.notef("job %s has finished and its number cannot be reused; it runs again as job %s", r.id(), cli.JobRef(again))
+			if shipped.Is(&r.Spec) && !ranInPlace(r.Job) {
+				s.notef("it has the files that job %s left, without later changes by you or other jobs; get its results with: entropy slurm fetch %s",
+					r.id(), cli.JobRef(again))
+			}
 		}
 		return err
 	case hold: // first, so that the job cannot start in between
