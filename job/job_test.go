@@ -281,6 +281,27 @@ func TestKeyedChildrenOfARetry(t *testing.T) {
 	}
 }
 
+func TestSleepCoversDeferredChildren(t *testing.T) {
+	var runs atomic.Int32
+	release, driver := job.Define[any, any]("release"), job.Define[any, any]("driver", job.Actor())
+	lab := entropytest.Serve(t, release.Handle(func(context.Context, any) (any, error) { runs.Add(1); return nil, nil }),
+		driver.Handle(func(ctx context.Context, _ any) (any, error) {
+			r := job.Current(ctx)
+			defer release.Run(ctx, r.Lab(), nil) // its end wakes the actor
+			if r.Attempt == 4 {
+				return nil, nil
+			}
+			return nil, job.Sleep(ctx, 0)
+		}))
+	call, err := driver.Start(t.Context(), lab, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if j, err := call.Wait(t.Context()); err != nil || runs.Load() != 4 || j.Actor.Unclaimed+j.Actor.Abandoned != 0 {
+		t.Errorf("%d runs of %+v: %v", runs.Load(), j, err)
+	}
+}
+
 // A loop that receives the answer to a request inside another loop does not make that get it again.
 func TestNestedReceives(t *testing.T) {
 	pairs := job.Define[bool, []int]("pairs", job.Actor())

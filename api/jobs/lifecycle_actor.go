@@ -156,7 +156,7 @@ func (j *Job) applyActor(e *JobEvent) {
 	switch e.Type {
 	case JobStarted:
 		if a.WakeAfter != nil {
-			a.Began = version
+			a.Began, a.Children = version, a.Unclaimed // the sleep also covers the claims that followed its save
 		}
 		a.Handling, a.Read, a.WakeAfter, a.Stale, a.Unclaimed = 0, 0, nil, false, a.Children
 	case JobChildrenClaimed:

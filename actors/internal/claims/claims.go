@@ -88,6 +88,7 @@ type Table struct {
 	timeouts []timeout // of those claims, in order
 	timed    []*claim  // the claims of any attempt that have timeouts
 
+	leaving bool   // the attempt has made claims after asking to sleep, as in a deferred call; the sleep covers them
 	newMail uint64 // the first message that no earlier attempt can have received; 0: none
 }
 
@@ -129,7 +130,9 @@ func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1]
 func (t *Table) Apply(e *entropy.JobEvent) {
 	switch {
 	case e.Type == entropy.JobStarted:
-		t.newMail = 0
+		if t.newMail = 0; t.leaving {
+			t.closeHeld()
+		}
 	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
 		// What follows is no retry: it waits anew, and its period counts.
 		t.forgetTimeouts()
@@ -145,17 +148,23 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 		t.closeCausedBy(e.Attrs.Mail.Number)
 	case e.Type == entropy.JobChildrenClaimed:
 		t.begin(e.Attrs.AssignmentID)
+		t.leaving = e.Attrs.Actor.WakeAfter != nil
 		for _, c := range e.Attrs.Actor.Claims {
 			t.note(c)
 		}
 	case e.Type == entropy.JobStateSaved && e.Attrs.Actor.Spare:
 		t.begin(e.Attrs.AssignmentID)
-		for _, c := range t.held {
-			t.note(entropy.ChildClaim{Name: c.Name})
-		}
+		t.closeHeld()
 	case e.Type == entropy.JobStateSaved:
 		*t = *New()
 	}
+}
+
+func (t *Table) closeHeld() {
+	for _, c := range t.held {
+		t.note(entropy.ChildClaim{Name: c.Name})
+	}
+	t.leaving = false
 }
 
 // closeCausedBy closes the claims of a rejected message, which the next one must not inherit.
@@ -244,6 +253,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}
+	cmd.WakeAfter = j.ActorRecord().WakeAfter
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans
 	return names, cmd
 }

@@ -49,7 +49,7 @@ type Timer struct {
 // ActorAttrs is what the events of an actor carry beside MailAttrs.
 type ActorAttrs struct {
 	Ends      uint64  `json:"ends,omitempty"`       // state_saved; see ActorRecord for the fields of the same name
-	WakeAfter *uint64 `json:"wake_after,omitempty"` // state_saved
+	WakeAfter *uint64 `json:"wake_after,omitempty"` // state_saved, children_claimed
 	Checksum  uint32  `json:"checksum,omitempty"`   // state_saved
 	Spare     bool    `json:"spare,omitempty"`      // state_saved: the claims of earlier attempts stay open
 
