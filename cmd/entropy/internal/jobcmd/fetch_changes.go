@@ -18,10 +18,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// fetchRecord lists the entries that were fetched to one directory. Its file is in
+// fetchRecord lists the entries that were fetched to one path. Its file is in
 // the user's cache, and is only appended to, so that several commands can fetch at once.
 type fetchRecord struct {
 	dir, file string
+	id        string             // of the directory that has the path now
+	followed  map[string]string  // by mark, that of the last fetched write that descends from it
 	entries   map[string]fetched // by mark
 	local     map[string]string  // see version
 }
@@ -33,11 +35,14 @@ type fetched struct {
 	Left string `json:"left"`           // the version that the fetch left; with Gone, its time
 	Gone bool   `json:"gone,omitempty"` // the job deleted it
 	Copy bool   `json:"copy,omitempty"` // it is in member-N or in shipped.AsideDir
+
+	Dir     string   `json:"dir"` // see fetchRecord.id
+	Follows []string `json:"follows,omitempty"`
 }
 
 // readFetchRecord returns the record of a directory. With an error, the record is empty.
 func readFetchRecord(dir string) (*fetchRecord, error) {
-	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}}
+	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
 	cache, err := os.UserCacheDir()
 	abs, absErr := filepath.Abs(dir)
 	resolved, linkErr := filepath.EvalSymlinks(abs)
@@ -45,7 +50,7 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 	if err := cmp.Or(err, absErr, linkErr, idErr); err != nil {
 		return r, err
 	}
-	r.file = filepath.Join(cache, "entropy", "fetched", tree.Sum(fmt.Appendln(nil, resolved, id.Inode, id.Born)))
+	r.file, r.id = filepath.Join(cache, "entropy", "fetched", tree.Sum([]byte(resolved))), fmt.Sprint(id.Inode, " ", id.Born)
 	text, err := os.ReadFile(r.file)
 	if err != nil && !os.IsNotExist(err) {
 		return r, err
@@ -54,18 +59,22 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 		var f fetched
 		if json.Unmarshal(line, &f) == nil {
 			r.entries[f.Mark] = f
+			for _, mark := range f.Follows {
+				r.followed[mark] = f.Mark
+			}
 		}
 	}
 	return r, nil
 }
 
-func (r *fetchRecord) has(e shipped.Entry) bool { return r.entries[e.Mark()].Mark != "" }
+// has reports whether an entry was fetched to this very directory. One that has replaced it gets a whole fetch.
+func (r *fetchRecord) has(e shipped.Entry) bool { return r.id != "" && r.entries[e.Mark()].Dir == r.id }
 
 // add records entries that have just been fetched.
 func (r *fetchRecord) add(entries []shipped.Entry) error {
 	var text []byte
 	for _, e := range entries {
-		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy()}
+		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy(), Dir: r.id, Follows: e.Follows}
 		if f.Gone {
 			f.Left = r.modified(e.Path)
 		}
@@ -117,7 +126,7 @@ func (r *fetchRecord) changed(ctx context.Context, f fetched) bool {
 // undone reports whether some of the writes were fetched, and the directory now has none of them.
 func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool) {
 	for _, mark := range marks {
-		if f, ok := r.entries[mark]; ok {
+		if f, ok := r.entries[mark]; ok && f.Dir == r.id {
 			if undone = r.changed(ctx, f); !undone {
 				break
 			}
@@ -126,8 +135,11 @@ func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool)
 	return undone
 }
 
-// mayReplace reports whether e descends from a local file. A file that the user has reverted only looks that way.
+// mayReplace reports whether e descends from a local file. A file that the user or a later job has reverted only looks that way.
 func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) bool {
+	if later, ok := r.entries[r.followed[e.Mark()]]; ok && later.Dir == r.id && later.Left == local.Version() {
+		return false
+	}
 	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
 }
 

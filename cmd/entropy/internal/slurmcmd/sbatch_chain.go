@@ -40,7 +40,7 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 	c.after = make([]*entropy.Job, len(spec.After))
 	for i, d := range spec.After {
 		up, err := service.Job(ctx, d.Job)
-		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		if entropy.ErrorCode(err) == entropy.CodeNotFound && b.outer == nil {
 			err = entropy.AsError(err).WithHint("if the dependency was pruned, submit it again, or leave it out if you have its files")
 		}
 		if err != nil {
