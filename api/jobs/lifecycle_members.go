@@ -120,7 +120,8 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	rank := t.decisive()
 	first := &t.Members[0] // a worker of an earlier release never sets Decisive
 	settled := j.Spec.Nodes.Launch == LaunchFirst && (first.End == EndSucceeded || first.End == EndFailed && first.Decisive)
-	if settled { // the others had no more work
+	requeued := j.Spec.Batch != nil && first.Reason == ReasonPreempt && t.Members[rank].Reason == ReasonTimeout
+	if settled || requeued { // the others had no more work
 		rank = 0
 	}
 	m := &t.Members[rank]

@@ -313,7 +313,8 @@ func (r *run) endBatch(c *entropy.Completion) {
 	}
 	close(r.batch.stop)
 	r.batch.watcher.Wait()
-	requeued := r.batch.job.WantsRequeue() && c.Outcome != "" && (c.Outcome != entropy.OutcomeStopped || c.Reason == entropy.ReasonPreempt)
+	requeued := r.batch.job.WantsRequeue() && c.Outcome != "" &&
+		(c.Outcome != entropy.OutcomeStopped || c.Reason == entropy.ReasonPreempt || c.Reason == entropy.ReasonMember)
 	if requeued {
 		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonPreempt, "it was requeued with scontrol"
 	}

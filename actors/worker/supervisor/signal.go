@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -84,6 +85,9 @@ func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	case how.Steps && r.batch != nil:
 		targets, sent = slices.DeleteFunc(slices.Collect(maps.Values(all)), func(p process) bool { return !r.batch.job.IsStep(p.pid) }), true
 		missed = len(targets) == 0 && r.item.Assignment.Rank == 0
+		if number == unix.SIGSTOP && !missed {
+			number = step.StopSignal
+		}
 	}
 	for _, p := range targets {
 		if p.pid != 0 && p.alive() {

@@ -36,12 +36,12 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 	return g, nil
 }
 
-// Signal sends a request to end to the whole group. Other signals go only to the command, because
+// Signal sends a request to end, stop or continue to the whole group. Other signals go only to the command, because
 // they would kill children that have no handler.
 func (g *Group) Signal(s syscall.Signal) {
 	switch {
 	case g.ended.Load():
-	case s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGTERM || s == syscall.SIGKILL:
+	case s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGTERM || s == syscall.SIGKILL, s == syscall.SIGSTOP || s == syscall.SIGCONT:
 		_ = syscall.Kill(-g.cmd.Process.Pid, s) // it may have ended
 	default:
 		_ = g.cmd.Process.Signal(s) // likewise

@@ -153,6 +153,9 @@ type end struct {
 	err  error
 }
 
+// StopSignal asks srun to send its tasks SIGSTOP, which it could not catch.
+const StopSignal = syscall.SIGVTALRM
+
 // runTasks starts the tasks, passes signals on to them, and waits for all.
 func (j *Job) runTasks(o slurm.Options, tasks []*task, limit limits) (int, error) {
 	streams := newStreams(j, o)
@@ -167,7 +170,7 @@ func (j *Job) runTasks(o slurm.Options, tasks []*task, limit limits) (int, error
 	}
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM,
-		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGCONT, syscall.SIGXCPU)
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGCONT, syscall.SIGXCPU, StopSignal)
 	marker := j.Dir + "/steps/" + strconv.Itoa(os.Getpid())
 	if err := os.WriteFile(marker, nil, 0o600); err != nil {
 		return 1, err
@@ -201,12 +204,16 @@ func (j *Job) supervise(o slurm.Options, tasks []*task, limit limits, signals <-
 	for left := len(tasks); left > 0; {
 		select {
 		case s := <-signals:
+			if s == StopSignal {
+				s = syscall.SIGSTOP
+			}
 			send(s)
 		case <-timeout:
 			fmt.Fprintln(os.Stderr, "srun: error: the step has reached its time limit")
 			stop()
 		case <-stragglers:
 			fmt.Fprintf(os.Stderr, "srun: error: the first task exited %v ago, so --wait ends the others\n", limit.wait)
+			highest = max(highest, 1) // they may exit with 0 at SIGTERM
 			stop()
 		case <-kill:
 			send(syscall.SIGKILL)
