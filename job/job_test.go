@@ -288,6 +288,7 @@ func TestSleepCoversDeferredChildren(t *testing.T) {
 		driver.Handle(func(ctx context.Context, _ any) (any, error) {
 			r := job.Current(ctx)
 			defer release.Run(ctx, r.Lab(), nil) // its end wakes the actor
+			defer job.Save(ctx, 0)
 			if r.Attempt == 4 {
 				return nil, nil
 			}
@@ -299,6 +300,26 @@ func TestSleepCoversDeferredChildren(t *testing.T) {
 	}
 	if j, err := call.Wait(t.Context()); err != nil || runs.Load() != 4 || j.Actor.Unclaimed+j.Actor.Abandoned != 0 {
 		t.Errorf("%d runs of %+v: %v", runs.Load(), j, err)
+	}
+}
+
+func TestMessageAfterSleepKeepsItsChild(t *testing.T) {
+	var runs atomic.Int32
+	child, driver := job.Define[any, any]("child"), job.Define[any, any]("driver", job.Actor())
+	lab := entropytest.Serve(t, child.Handle(func(context.Context, any) (any, error) { runs.Add(1); return nil, nil }),
+		driver.Handle(func(ctx context.Context, _ any) (_ any, err error) {
+			r := job.Current(ctx)
+			if r.Attempt == 1 {
+				r.Self().Send(ctx, 1)
+				err = job.Sleep(ctx, 0)
+			}
+			for range job.Receive[int](ctx, job.Idle(0)) {
+				child.Run(ctx, r.Lab(), nil)
+			}
+			return nil, err
+		}))
+	if _, err := driver.Run(t.Context(), lab, nil); err != nil || runs.Load() != 1 {
+		t.Errorf("%d runs: %v", runs.Load(), err)
 	}
 }
 

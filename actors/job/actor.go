@@ -95,6 +95,7 @@ type Actor struct {
 	claims  *claims.Table // likewise
 	// delivered is the last message that the running attempt may have received; nil: unknown.
 	delivered *uint64
+	unsaved   bool             // see claims.Claim
 	timeouts  *claims.Timeouts // nil until it is needed
 
 	unsure bool // the state could not be read or its last change is unknown: stay, and look again

@@ -107,6 +107,7 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 		if a.claims != nil {
 			a.claims.Apply(&events[i])
 		}
+		a.unsaved = a.unsaved && events[i].Type != entropy.JobStateSaved
 		if a.timeouts != nil {
 			a.timeouts.Apply(&events[i])
 		}

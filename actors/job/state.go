@@ -48,7 +48,7 @@ func (a *Actor) onClaim(c *es.Context, m *claims.Claim) {
 		c.Reply(nil, err)
 		return
 	}
-	if m.Replays = a.delivered != nil; a.timeouts != nil {
+	if m.Replays, m.Unsaved = a.delivered != nil, a.unsaved; a.timeouts != nil {
 		m.Timeouts = *a.timeouts
 	}
 	names, cmd := a.claims.Claim(a.job, m, *cmp.Or(a.delivered, new(a.job.Mail().Last)))
@@ -64,6 +64,7 @@ func (a *Actor) onReceived(c *es.Context, m claims.Received) {
 	if a.prepareClaims(c, m.Assignment) != nil {
 		return
 	}
+	a.unsaved = a.unsaved || len(m.Messages) > 0
 	a.timeouts = cmp.Or(a.timeouts, new(claims.Timeouts))
 	if a.timeouts.Add(m); a.claims.Outdates(m.Messages) {
 		a.onClaim(c, &claims.Claim{Assignment: m.Assignment, Refused: []string{claims.AllTimeouts}})

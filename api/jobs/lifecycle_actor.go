@@ -201,7 +201,8 @@ func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, throug
 		j.clearFailures()
 		a.Strikes, a.Spins = 0, 0
 	}
-	a.Saved, a.Checksum, a.Through, a.Ends, a.WakeAfter = j.Version+1, x.Checksum, through, x.Ends, x.WakeAfter
+	a.Saved, a.Checksum, a.Through, a.Ends = j.Version+1, x.Checksum, through, x.Ends
+	a.WakeAfter = cmp.Or(x.WakeAfter, a.WakeAfter) // a deferred save does not cancel a sleep
 	if !x.Spare {
 		a.Claims, a.Abandoned, a.Unclaimed = 0, a.Abandoned+a.Unclaimed, 0
 	}

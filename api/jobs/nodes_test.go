@@ -282,3 +282,22 @@ func TestFirstMemberDecides(t *testing.T) {
 		t.Errorf("the job is %s with %d losses", j.State, j.Losses)
 	}
 }
+
+// A script that requeues itself at its time limit runs again, although the other nodes report the limit.
+func TestRequeueOutweighsTimeLimit(t *testing.T) {
+	r := newSeveral(t, 1, make(map[string]int))
+	r.job.Spec.Nodes.Launch, r.job.Spec.Batch = jobs.LaunchFirst, new(jobs.Batch)
+	r.assign()
+	r.gather()
+	clear(r.running)
+	for rank, m := range r.job.Members() {
+		c := jobs.Completion{JobID: "j", AssignmentID: m.AssignmentID, Outcome: jobs.OutcomeFailed, Reason: jobs.ReasonTimeout}
+		if rank == 0 {
+			c.Outcome, c.Reason = jobs.OutcomeStopped, jobs.ReasonPreempt
+		}
+		r.do(jobs.Complete{WorkerID: m.WorkerID, Completion: c})
+	}
+	if j := r.job; j.State != jobs.Pending || j.Failures != 0 {
+		t.Errorf("the job is %s with %d failures", j.State, j.Failures)
+	}
+}

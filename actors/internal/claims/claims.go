@@ -48,6 +48,7 @@ type Claim struct {
 	Existing   []entropy.ChildClaim // the children that the actor had before its first claim
 	Replays    bool                 // the attempt is known to have asked for none of them yet
 	Timeouts   Timeouts             // that have led to the requests
+	Unsaved    bool                 // the attempt has received something since its last save
 }
 
 // Send passes the claim to the actor that makes a call.
@@ -253,7 +254,9 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}
-	cmd.WakeAfter = j.ActorRecord().WakeAfter
+	if !m.Unsaved { // otherwise the next attempt repeats the work
+		cmd.WakeAfter = j.ActorRecord().WakeAfter
+	}
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans
 	return names, cmd
 }
