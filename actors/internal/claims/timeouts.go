@@ -25,7 +25,7 @@ type Received struct {
 	Messages   []entropy.Mail
 }
 
-// AllTimeouts, as one of Claim.Refused, forgets the recorded timeouts.
+// AllTimeouts is the name in Claim.Refused that forgets the recorded timeouts.
 const AllTimeouts = "timeouts"
 
 // Timeouts collects the timeouts since the running attempt's last message, for its next claim.

@@ -35,15 +35,17 @@ func (w *equalWrites) add(winner *Entry, others []Entry) {
 	if len(others) == 0 || winner.Kind != tree.File || version == emptyVersion || IsCache(winner.Path) {
 		return
 	}
-	writers, changed := map[string]bool{}, false
+	writers, changed := map[string]int64{}, false // with the modification times of their files
 	for _, e := range append(slices.Clip(others), *winner) {
 		if e.Version() == version {
-			writers[e.Writer], changed = true, changed || !e.Same
+			writers[e.Writer], changed = e.Modified, changed || !e.Same
 		}
 	}
-	for _, writer := range slices.Collect(maps.Keys(writers)) {
+	for writer, modified := range maps.Clone(writers) {
 		job, _, _ := strings.Cut(writer, onNode)
-		delete(writers, w.names[w.parents[job]]) // it may have fetched that job's file
+		if parent := w.names[w.parents[job]]; writers[parent] == modified { // it has fetched that job's file
+			delete(writers, parent)
+		}
 	}
 	if !changed || len(writers) < 2 {
 		return
@@ -52,7 +54,9 @@ func (w *equalWrites) add(winner *Entry, others []Entry) {
 		w.files, w.jobs = map[string]bool{}, map[string]bool{}
 	}
 	w.files[winner.Path] = true
-	maps.Copy(w.jobs, writers)
+	for writer := range writers {
+		w.jobs[writer] = true
+	}
 }
 
 func (w *equalWrites) addJob(j *entropy.Job) {

@@ -85,17 +85,10 @@ var errUnchanged = errors.New("the counter stays as it is")
 func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
 	chosen, end := q.After != nil, time.Now().Add(timeout)
 	var confirmed bool // the control plane knows of the timeout
-	try := func(ctx context.Context, wait time.Duration) (_ bool, err error) {
+	try := func(ctx context.Context, wait time.Duration) (bool, error) {
 		for q.Wait = wait; ; q.Wait = 0 {
-			if !chosen {
-				if q.After, err = position(a, receivedCounter); err != nil {
-					return false, err
-				}
-			}
-			if q.Ends != nil {
-				if q.Ends, err = position(a, endsCounter); err != nil {
-					return false, err
-				}
+			if err := readPositions(a, &q, chosen); err != nil {
+				return false, err
 			}
 			if timeout > 0 {
 				q.Timeout, q.Final = &timeout, time.Until(end) <= q.Wait
@@ -119,6 +112,17 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
 	case errors.Is(err, errNoMoreMail):
 		return cli.Outcome{Code: cli.ExitNotFound}
+	}
+	return err
+}
+
+// readPositions moves a query to the attempt's positions, except for a message that the user has chosen.
+func readPositions(a *cli.App, q *entropy.MailQuery, chosen bool) (err error) {
+	if !chosen {
+		q.After, err = position(a, receivedCounter)
+	}
+	if q.Ends != nil && err == nil {
+		q.Ends, err = position(a, endsCounter)
 	}
 	return err
 }
