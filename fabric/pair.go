@@ -240,7 +240,7 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 	if err := errors.Join(journal.ForgetHeard(path), noteFailover(dir, r.Address, cmp.Or(r.Cause, causePromoted))); err != nil {
 		return pos, err
 	}
-	if pos, err = journal.Promote(ctx, path); err != nil || r.Role != failover.Left {
+	if pos, err = journal.FailOver(ctx, path); err != nil || r.Role != failover.Left {
 		return pos, cmp.Or(err, note.Remove(dir, SupersededFile))
 	}
 	// The partner may have taken the next generation, and may have run jobs in it.

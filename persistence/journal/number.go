@@ -94,13 +94,10 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	if written := max(saved, started, submitted); written > 0 {
 		skip += max(0, w.now()-written) * numbersPerSecond / 1000
 	}
-	if err := w.raiseFloor(ctx, skip); err != nil {
-		return err
-	}
-	return w.exec("INSERT OR REPLACE INTO meta(k, v) SELECT 'number_jump', v FROM meta WHERE k = 'number_floor'")
+	return w.raiseFloor(ctx, skip)
 }
 
-// NumberJump returns the last job number that a restore or promotion has skipped, or 0.
+// NumberJump returns the last job number that a restore or promotion has skipped, or 0. [FailOver] does not count.
 func (r *Reader) NumberJump() uint64 { return r.numberJump }
 
 // addNumber queues the row of a new job or array, if it has a number.

@@ -141,3 +141,19 @@ func TestNumbersJumpFromThePolicy(t *testing.T) {
 		t.Errorf("the last number after a promotion is %d", last)
 	}
 }
+
+func TestOnlyALossyPromotionSkipsMessageNumbers(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "journal.db")
+	jump := func(_ any, err error) uint64 {
+		noError(t, err)
+		j := open(t, Config{Path: path})
+		noError(t, j.Close())
+		return j.NumberJump()
+	}
+	jump(nil, nil)
+	lossless, lossy, later := jump(FailOver(t.Context(), path)), jump(Promote(t.Context(), path)), jump(FailOver(t.Context(), path))
+	if lossless != 0 || lossy < 2*numberJump || later != lossy {
+		t.Errorf("the jumps are %d, %d and %d", lossless, lossy, later)
+	}
+}

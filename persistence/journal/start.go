@@ -43,6 +43,15 @@ func Promote(ctx context.Context, path string) (pos entropy.Position, err error)
 // PromoteAbove is [Promote] into a generation that is also above that of epoch. It does not
 // migrate the journal, so the release that wrote the file can still open it.
 func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.Position, err error) {
+	return promoteFile(ctx, path, epoch, true)
+}
+
+// FailOver is [Promote] for a copy that has all acknowledged events. Message numbers stay consecutive.
+func FailOver(ctx context.Context, path string) (entropy.Position, error) {
+	return promoteFile(ctx, path, 0, false)
+}
+
+func promoteFile(ctx context.Context, path string, epoch uint64, lossy bool) (pos entropy.Position, err error) {
 	r, err := OpenReader(ctx, path)
 	if err != nil {
 		return pos, err
@@ -57,20 +66,23 @@ func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.P
 	}
 	defer func() { err = errors.Join(err, c.Close()) }() // rolls back after an error
 	w := &writer{conn: c, now: func() int64 { return time.Now().UnixMilli() }}
-	if pos.Seq, err = w.promote(ctx, pos.Epoch); err != nil {
+	if pos.Seq, err = w.promote(ctx, pos.Epoch, lossy); err != nil {
 		return pos, openError(path, err)
 	}
 	return pos, nil
 }
 
 // promote starts an epoch in a journal of any format, and returns the newest event's seq.
-func (w *writer) promote(ctx context.Context, epoch uint64) (uint64, error) {
+func (w *writer) promote(ctx context.Context, epoch uint64, lossy bool) (uint64, error) {
 	if err := w.run("BEGIN IMMEDIATE"); err != nil {
 		return 0, err
 	}
 	seq, err1 := w.number(ctx, "SELECT max(seq) FROM event")
 	hasStarts, err2 := w.hasTable(ctx, "start")
 	err := errors.Join(err1, err2, w.jumpNumbers(ctx))
+	if err == nil && lossy {
+		err = w.exec("INSERT OR REPLACE INTO meta(k, v) SELECT 'number_jump', v FROM meta WHERE k = 'number_floor'")
+	}
 	switch {
 	case err != nil:
 	case hasStarts:
