@@ -145,7 +145,7 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	if err == nil && len(m.Key) > entropy.MaxMailKey {
 		err = entropy.Errorf(entropy.CodeInvalid, "the key has %d bytes, at most %d are allowed", len(m.Key), entropy.MaxMailKey)
 	}
-	if err := cmp.Or(err, s.cfg.Operations.Writable()); err != nil {
+	if err := cmp.Or(err, ctx.Err(), s.cfg.Operations.Writable()); err != nil {
 		return entropy.Sent{}, err
 	}
 	who := entropy.PrincipalFrom(ctx)
