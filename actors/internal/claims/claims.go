@@ -135,7 +135,7 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 			t.closeHeld()
 		}
 	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
-		// What follows is no retry: it waits anew, and its period counts.
+		// The next attempt is not a retry, so it replays no timeouts and job.Unique uses the current period.
 		t.forgetTimeouts()
 		for _, c := range t.all {
 			if strings.HasPrefix(c.Work, Unique) {

@@ -87,11 +87,14 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 // StoredWork returns the work of a child that an earlier release submitted with a key. It returns ""
 // if only the child's name can identify it.
 func (h *Hasher) StoredWork(j *entropy.Job, key string) string {
+	if !childkey.Counted(key, string(j.Parent())) {
+		return ""
+	}
 	sub := entropy.Submission{Spec: j.Spec}
 	if b := j.Spec.Batch; b != nil {
 		sub.Spec.Labels = map[string]string{childkey.Label: childkey.BatchLabel(b.Dir.Path, j.Spec.Env)}
 	}
-	if work, err := h.Work(&sub); err == nil && childkey.Counted(key, string(j.Parent())) { // its inputs may have been deleted
+	if work, err := h.Work(&sub); err == nil { // its inputs may have been deleted
 		return work
 	}
 	return ""
