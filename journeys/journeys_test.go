@@ -89,7 +89,8 @@ func awaitCommand(ts *testscript.TestScript, negated bool, args []string) {
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-limit:
-			ts.Fatalf("timed out waiting for %s", strings.Join(args, " "))
+			last := strings.Fields(ts.ReadFile("stderr") + ts.ReadFile("stdout"))
+			ts.Fatalf("timed out waiting for %s; it last wrote: %s", strings.Join(args, " "), strings.Join(last, " "))
 		}
 	}
 }

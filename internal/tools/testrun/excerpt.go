@@ -17,10 +17,20 @@ const (
 // messageStart matches the first line of a test's message or of a crash.
 var messageStart = regexp.MustCompile(`^(    \S+\.go:\d+: |panic: |fatal error: )`)
 
+// scriptFailure matches the line of a journey's log that says why it failed.
+var scriptFailure = regexp.MustCompile(`(?m)^ +FAIL: (?:.*/)?(\S+\.txtar:\d+: .*)`)
+
 // excerpt returns a failed test's own messages, shortened and indented. It omits the logs of
 // processes, which package testbed introduces with "COMMAND wrote:". The output of go test does
 // not distinguish t.Error from t.Log, so both appear.
 func excerpt(output string) []string {
+	if m := scriptFailure.FindStringSubmatch(output); m != nil { // the whole log is one message
+		var lines []string
+		for line := range slices.Chunk([]rune(m[1]), excerptWidth) {
+			lines = append(lines, "  "+string(line))
+		}
+		return lines[:min(len(lines), excerptLines)]
+	}
 	var messages [][]string
 	room := 0 // for further lines of the last message
 	for line := range strings.Lines(output) {

@@ -65,6 +65,7 @@ func TestExcerpt(t *testing.T) {
 	for name, c := range map[string]struct{ output, want string }{
 		"no message":   {"=== RUN   TestA\n--- FAIL: TestA (1s)\n", ""},
 		"process logs": {log + "    a_test.go:7: it broke\n        badly\n" + strings.Repeat(log, 20), "  a_test.go:7: it broke|    badly"},
+		"journey":      {"    testscript.go:609: WORK=$WORK\n        > exec a\n        FAIL: /stage/a.txtar:3: no /b\n        a log\n", "  a.txtar:3: no /b"},
 		"long message": {"    a_test.go:7: a\n" + strings.Repeat("        b\n", 9), "  a_test.go:7: a|    b|    b|    b"},
 		"long line":    {"    a_test.go:7: " + strings.Repeat("é", 999), "  a_test.go:7: " + strings.Repeat("é", 287)},
 		"panic":        {"panic: no\n\ngoroutine 1:\n\t/a.go:7 +0x1\n", "  panic: no"},
