@@ -11,16 +11,20 @@ import (
 )
 
 const (
-	// searchWindow is how long before a worker's first heartbeat a search from its host counts as its own.
+	// searchWindow is how long before a worker's first heartbeats a search from its host counts as its own.
 	searchWindow = time.Minute
 	// maxSearches bounds the hosts whose searches are remembered.
 	maxSearches = 1 << 14
+	// promptBeat is the heartbeat that is refused to make a worker search. The first one renews its leases.
+	promptBeat = 2
 )
+
+var errSearchPrompt = entropy.Errorf(entropy.CodeUnavailable, "one heartbeat is refused, to check whether this older worker knows the standby's address")
 
 // reachReports records whether each worker could follow a failover. The zero value is ready to use.
 //
 // Workers of earlier releases do not report that. But one that has several addresses searches for the
-// serving plane with GET /healthz whenever it or the plane starts, and one with a single address never does.
+// serving plane with GET /healthz after a failed call, and one with a single address never does.
 type reachReports struct {
 	mu       sync.Mutex
 	workers  map[entropy.WorkerID]reachReport
@@ -31,6 +35,7 @@ type reachReport struct {
 	incarnation uint64
 	header      string // entropy.HeaderReach
 	searched    bool
+	beats       int
 }
 
 // noteSearch records a health check that a client of an earlier release may have sent.
@@ -51,8 +56,8 @@ func (all *reachReports) noteSearch(r *http.Request) {
 	}
 }
 
-// noteHeartbeat records the report of the calling worker.
-func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) {
+// noteHeartbeat records the report of the calling worker. It returns an error if the heartbeat must be refused.
+func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) error {
 	id := entropy.WorkerID(entropy.PrincipalFrom(r.Context()).Name)
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -61,10 +66,17 @@ func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) {
 	}
 	report := all.workers[id]
 	if report.incarnation != incarnation {
-		report = reachReport{incarnation: incarnation, searched: time.Since(all.searches[remote(r)]) < searchWindow}
+		report = reachReport{incarnation: incarnation}
+	}
+	if report.beats++; report.beats <= promptBeat+1 && time.Since(all.searches[remote(r)]) < searchWindow {
+		report.searched = true
 	}
 	report.header = r.Header.Get(entropy.HeaderReach)
 	all.workers[id] = report
+	if report.beats == promptBeat && report.header == "" && !report.searched {
+		return errSearchPrompt
+	}
+	return nil
 }
 
 // FailoverObstacle returns why a live worker might not follow a failover of the pair, and what to do

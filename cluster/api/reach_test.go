@@ -25,8 +25,15 @@ func TestFailoverObstacle(t *testing.T) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header.Set("User-Agent", tc.searcher)
 		r.Header.Set(entropy.HeaderReach, tc.report)
-		s.reach.noteSearch(r)
-		s.reach.noteHeartbeat(r.WithContext(entropy.WithPrincipal(t.Context(), entropy.Principal{Name: "w"})), 1)
+		for beat := range 9 { // the worker has not searched by itself, but does after a refusal
+			if s.reach.noteHeartbeat(r.WithContext(entropy.WithPrincipal(t.Context(), entropy.Principal{Name: "w"})), 1) == nil {
+				continue
+			}
+			if beat != 1 || tc.report != "" {
+				t.Errorf("%+v: heartbeat %d was refused", tc, beat)
+			}
+			s.reach.noteSearch(r)
+		}
 		if got := s.FailoverObstacle(&entropy.WorkerInfo{Worker: entropy.Worker{ID: "w"}}); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%+v: got %q", tc, got)
 		}

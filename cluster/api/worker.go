@@ -113,7 +113,9 @@ func (s *Server) heartbeat(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Pair != nil {
-		s.reach.noteHeartbeat(r, body.Incarnation)
+		if err := s.reach.noteHeartbeat(r, body.Incarnation); err != nil {
+			return err
+		}
 	}
 	reply, err := s.conf.Worker.Heartbeat(r.Context(), body)
 	if err != nil {
