@@ -240,7 +240,11 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 	if err := errors.Join(journal.ForgetHeard(path), noteFailover(dir, r.Address, cmp.Or(r.Cause, causePromoted))); err != nil {
 		return pos, err
 	}
-	if pos, err = journal.FailOver(ctx, path); err != nil || r.Role != failover.Left {
+	promote := journal.FailOver
+	if r.Cause == "" { // an operator forced it, so the directory may be an old snapshot
+		promote = journal.Promote
+	}
+	if pos, err = promote(ctx, path); err != nil || r.Role != failover.Left {
 		return pos, cmp.Or(err, note.Remove(dir, SupersededFile))
 	}
 	// The partner may have taken the next generation, and may have run jobs in it.
