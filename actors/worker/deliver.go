@@ -41,10 +41,10 @@ type result struct {
 	attached *entropy.Attachment // that, while it is being reported
 
 	// Guarded by outbox.mu.
-	withdrawn entropy.Reason       // why nobody wants it any more; "" while somebody does
-	interrupt context.CancelFunc   // ends its upload; nil before that begins
-	successor entropy.AssignmentID // see awaitSuccess
-	answered  chan struct{}        // nil unless the successor waits
+	withdrawn entropy.Reason     // why nobody wants it any more; "" while somebody does
+	interrupt context.CancelFunc // ends its upload; nil before that begins
+	successor int                // the last attempt that has waited; see awaitSuccess
+	answered  chan struct{}      // nil unless the successor waits
 }
 
 // outbox holds the results between the spool and their decision.
@@ -166,8 +166,9 @@ func (o *outbox) awaitSuccess(a *entropy.Assignment) <-chan struct{} {
 	defer o.mu.Unlock()
 	for id, r := range o.tracked {
 		c := &r.exit.Completion
-		if c.JobID == a.JobID && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil && r.successor != a.AssignmentID {
-			r.successor, r.answered = a.AssignmentID, make(chan struct{})
+		if c.JobID == a.JobID && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil && r.successor < a.Attempt {
+			r.releaseSuccessor()
+			r.successor, r.answered = a.Attempt, make(chan struct{})
 			return r.answered
 		}
 	}
