@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
 )
 
 // smallDisk mounts a tmpfs, and returns it with a function that leaves only some bytes of it free.
@@ -68,6 +69,24 @@ func TestPruneOnAFullDisk(t *testing.T) {
 		m.check(m.control, m.jobs)
 		return len(m.jobs) == 0
 	})
+}
+
+// A prune that has nothing to remove gets no reserved space, so it must need none to open the outputs.
+func TestOutputsOpenBeforeTheDiskFills(t *testing.T) {
+	t.Parallel()
+	disk, fill := smallDisk(t)
+	for _, restarted := range []bool{false, true} {
+		s, err := artifact.Open(artifact.Config{Dir: filepath.Join(disk, "store")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if restarted {
+			fill(0)
+		}
+		if err := errors.Join(s.ShrinkLogs(t.Context()), s.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // proves P-4 (backups): a location that fills up during backups loses none that reported success.

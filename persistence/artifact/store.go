@@ -85,9 +85,8 @@ func open(conf Config, d *disk) (*Store, error) {
 	if err := s.recover(created); err != nil {
 		return nil, errors.Join(s.fault("open artifact store", err), s.lock.Close())
 	}
-	if created { // creating it takes ten flushes, which would delay the first results
-		_, _ = s.packed.open(true) // its first use tries again, and reports the error
-	}
+	// Creating it later would delay the first results, and opening it later fails on a full disk.
+	_, _ = s.packed.open(created) // its first use tries again, and reports the error
 	return s, nil
 }
 
