@@ -2,6 +2,7 @@
 
 import subprocess
 
+import dask
 from dask_jobqueue import SLURMCluster
 from distributed import Client
 
@@ -12,6 +13,9 @@ ADDRESS = "127.0.0.1"
 def square(n: int) -> int:
     return int(subprocess.check_output(["./square.sh", str(n)]))
 
+
+# By default, Dask cancels the job of a lost worker after 15 s, which may be before it runs again.
+dask.config.set({"distributed.deploy.lost-worker-timeout": "1h"})
 
 scheduler = {"host": ADDRESS, "dashboard": False, "dashboard_address": f"{ADDRESS}:0"}
 worker = ["--host", ADDRESS, "--no-dashboard", "--dashboard-address", f"{ADDRESS}:0"]  # remove this on a real cluster
