@@ -120,7 +120,7 @@ bench-healing: setup bin/entropy ## measure the remedies for faulty workers and 
 vm: bin/entropy ## boot a small machine under qemu, and have jobs break each of their limits there
 	./scripts/vm bin/entropy
 
-soak: setup ## fresh seeds, the crash tests and long partitions, in turn, for BUDGET (default 30m)
+soak: setup ## the long tests (hours), then fresh seeds, crash tests and long partitions for BUDGET (default 30m)
 	./scripts/soak $(BUDGET)
 
 fuzz: setup ## every fuzz target for FUZZTIME (default 30s)
