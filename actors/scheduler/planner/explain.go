@@ -379,7 +379,7 @@ func (x *explainer) room() {
 	case free == 0:
 		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", human.Count(usable, "worker"), when)
 	default:
-		x.add(Busy, x.prioritize(), "no matching worker has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, x.prioritize(), "no matching worker has enough free resources (%s)%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
