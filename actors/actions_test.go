@@ -40,7 +40,7 @@ func (d *desk) breaks(err error) {
 	d.broken = err
 }
 
-// inOffice is inLab with a desk for orders.
+// inOffice is like inLab, but records action orders in a desk, the fake transport.
 func inOffice(t *testing.T, f func(l *lab)) {
 	t.Helper()
 	inLabWith(t, func(l *lab) { l.desk = new(desk) }, f)
@@ -436,7 +436,7 @@ func TestActionUnprocessable(t *testing.T) {
 	})
 }
 
-// proves A-7: another principal approves, and then the action is issued
+// proves A-7: an action that needs approval is issued only after a principal other than the requester approves it.
 func TestActionApproved(t *testing.T) {
 	inOffice(t, func(l *lab) {
 		l.asks("a", `,"approval":true`, "")

@@ -35,7 +35,7 @@ func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
 	}
 }
 
-// withLostLocks returns the assignments with their LostLocks. It does not change list.
+// withLostLocks returns the assignments with their LostLocks field filled in. It does not modify list.
 func (s *System) withLostLocks(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
 	for i := range list {
 		if names := lockname.Lost(&list[i], func(id entropy.JobID) (*entropy.Job, error) { return s.jobs.FindJob(ctx, id) }); names != nil {

@@ -101,7 +101,7 @@ func (n *node) commit(h entropy.Held, seq uint64, content string) (entropy.Check
 	return n.l.sys.CommitCheckpoint(n.ctx, entropy.CheckpointCommit{JobID: h.JobID, AssignmentID: h.AssignmentID, Seq: seq, Manifest: partOf(manifest)})
 }
 
-// save uploads and commits.
+// save uploads a checkpoint with the given content and commits it.
 func (n *node) save(h entropy.Held, seq uint64, content string) {
 	n.l.t.Helper()
 	if err := n.upload(h, content); err != nil {
@@ -177,8 +177,8 @@ func TestCheckpointFence(t *testing.T) {
 	})
 }
 
-// proves H-10, P-1: the control plane dies between upload and commit, or between
-// the commit and its answer: nothing is sent again, nothing is recorded twice
+// proves H-10, P-1: nothing is uploaded or recorded twice if the control plane crashes between a checkpoint's upload
+// and its commit, or between the commit and the reply.
 func TestCheckpointCrash(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id := l.submit(saving())

@@ -101,7 +101,7 @@ func jobsIn(sub *admission.Submission) int {
 	return sub.Array.Len()
 }
 
-// treeSize counts the descendants of a root, with those that calls in progress may add.
+// treeSize counts the descendants of a root job, including those that submissions in progress may add.
 type treeSize struct {
 	jobs, calls int
 	stale       bool // a call had an unknown outcome: count again when no call is in progress
@@ -116,7 +116,7 @@ type sizeClaim struct {
 // maxSizes limits the number of cached sizes of trees with no submission in progress.
 const maxSizes = 10_000
 
-// growTree claims room in the parent's tree for n jobs. Call settleSize afterwards.
+// growTree reserves room for n jobs under the size limit of the parent's job tree. Call settleSize afterwards.
 func (s *System) growTree(ctx context.Context, by *admission.Request, subs []admission.Submission, n int) (sizeClaim, error) {
 	root := by.Actor().Root()
 	count := func() (int64, error) {
@@ -162,7 +162,7 @@ func (t *trees) claimSize(root entropy.JobID, n int, count func() (int64, error)
 	return sizeClaim{size, n}, nil
 }
 
-// settleSize replaces a claim by the number of jobs that were created.
+// settleSize replaces the reservation that growTree made with the number of jobs that were actually created.
 func (t *trees) settleSize(root entropy.JobID, claim sizeClaim, created int, sure bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -119,7 +119,7 @@ func renameChildren(subs []admission.Submission, requests []claims.Request, name
 	}
 }
 
-// existingChildren returns claims for the children that an earlier release made, the oldest first.
+// existingChildren returns claims for the child jobs that were created by an earlier release of Entropy, oldest first.
 func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list []entropy.ChildClaim, _ error) {
 	h, arrays := claims.Hasher{Store: s.cfg.Store}, map[entropy.JobID]bool{}
 	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{Parent: actor.ID}) {

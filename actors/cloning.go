@@ -28,7 +28,7 @@ type cloning struct {
 	op        entropy.Operation
 	resume    bool                   // the new jobs inherit the checkpoints of the old
 	changes   *entropy.RetryChanges  // applied to the jobs that the request names; may be nil
-	implied   bool                   // for the next units
+	implied   bool                   // value of unit.implied for the units that are added next
 	cautious  bool                   // skip dependents whose retry was canceled or has run, and those of other users
 	skipped   map[entropy.JobID]bool // those other users' jobs and arrays
 	units     []unit
@@ -46,7 +46,7 @@ type unit struct {
 	rerun   bool // the array succeeded and is not itself a retry, so the new one replaces nothing
 	changes *entropy.RetryChanges
 	implied bool                 // it is retried as a dependent
-	after   []entropy.Dependency // of the new job or array
+	after   []entropy.Dependency // dependencies of the new job or array
 }
 
 func (u *unit) id() entropy.JobID {
@@ -88,7 +88,7 @@ func (c *cloning) derivedID(old entropy.JobID) entropy.JobID {
 	return operation.DerivedID("clone", c.principal, c.op.ID, string(old))
 }
 
-// addJob adds a job that has ended.
+// addJob adds a finished job to the set to retry.
 func (c *cloning) addJob(old *entropy.Job) error {
 	if !old.State.Terminal() {
 		return notEnded(old)
@@ -98,7 +98,7 @@ func (c *cloning) addJob(old *entropy.Job) error {
 	return nil
 }
 
-// addArray adds the members of an array that did not succeed, or all when all did.
+// addArray adds an array's unsuccessful members to the set to retry, or every member if all succeeded.
 func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	a, t, err := c.s.jobs.Tally(ctx, id)
 	if err == nil && a == nil {
@@ -143,7 +143,7 @@ func (c *cloning) statesToRetry(ctx context.Context, a *entropy.Array, whole *en
 	return states, nil
 }
 
-// addMembers adds the unit of an array, whose members form the new array next.
+// addMembers adds the array unit u to the set to retry. next is the ID of the new array that will hold the retried members.
 func (c *cloning) addMembers(u unit, next entropy.JobID) {
 	u.implied = c.implied
 	c.units, c.to[u.array.ID] = append(c.units, u), next
@@ -272,7 +272,8 @@ func (u *unit) limitTimes(spec *entropy.JobSpec, waited bool) {
 	}
 }
 
-// labelRetry marks the spec of a retry of an array or of its member. With "", it starts a new chain of retries.
+// labelRetry labels the spec of a retried array or array member with the ID of the original array. If original is "",
+// the spec starts a new chain of retries.
 func labelRetry(spec *entropy.JobSpec, original entropy.JobID) {
 	spec.Labels = admission.WithLabel(spec.Labels, entropy.LabelRetryOf, string(original))
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
-// dependencies returns the dependencies of a unit's new job or array: the current runs of the old one's.
+// dependencies returns the dependencies of a unit's new job or array. They are those of the old one, each replaced by
+// its current retry if it has one.
 func (c *cloning) dependencies(ctx context.Context, jobs *jobdir.Directory, u *unit) ([]entropy.Dependency, error) {
 	old := []*entropy.Job{u.job}
 	for _, m := range u.members {
@@ -44,7 +45,7 @@ func (c *cloning) currentRun(ctx context.Context, d entropy.Dependency) (entropy
 		return id, nil
 	}
 	up, err := c.s.jobs.Find(ctx, d.Job)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // creating the job reports that
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // the missing dependency is reported when the job is created
 		return d.Job, nil
 	}
 	if err != nil || !reruns.Unsuccessful(up) || up.Array != nil && !d.NeedsSuccess() {

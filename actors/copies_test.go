@@ -45,7 +45,8 @@ func withOriginal(t *testing.T, name string, spec entropy.JobSpec, f func(l *lab
 	})
 }
 
-// changed returns an agent with the key of n and without its jobs.
+// changed returns a copy of the worker n that has the same key but none of its jobs. The change function edits the
+// copy's registration.
 func (n *node) changed(change func(*entropy.Registration)) *node {
 	c := &node{l: n.l, ctx: n.ctx, reg: n.reg}
 	change(&c.reg)
@@ -70,7 +71,7 @@ func (l *lab) wantCopies(n int) {
 	}
 }
 
-// proves L-5: a live worker keeps its name and its job, although a copy calls first after a restart.
+// proves L-5: a live worker keeps its name and its job, even if a copy of its machine contacts the restarted control plane first.
 func TestCopyCallsFirst(t *testing.T) {
 	for kind, change := range copyKinds {
 		withOriginal(t, kind, entropy.JobSpec{}, func(l *lab, w *node, id entropy.JobID) {
@@ -94,7 +95,8 @@ func TestCopyCallsFirst(t *testing.T) {
 	}
 }
 
-// proves L-5: a moved worker gets its name when the lease has ended, and a live original takes it back.
+// proves L-5: a worker that moves to another host gets its name once the lease has expired. If the original host is
+// still alive, it takes the name back.
 func TestOriginalTakesItsNameBack(t *testing.T) {
 	for kind, change := range copyKinds {
 		withOriginal(t, kind, entropy.JobSpec{}, func(l *lab, w *node, _ entropy.JobID) {
@@ -130,7 +132,8 @@ func TestExactImageSparesExclusiveJobs(t *testing.T) {
 	}
 }
 
-// proves H-13, L-5: after a power cut an exclusive job ends with its lease, and spends no budget.
+// proves H-13, L-5: after a power cut, the attempt of a job that must not run twice ends when its lease expires, and
+// uses no retry budget.
 func TestRebootEndsExclusiveJobsWithTheirLease(t *testing.T) {
 	for name, spec := range exclusiveSpecs {
 		withOriginal(t, name, spec, func(l *lab, w *node, id entropy.JobID) {

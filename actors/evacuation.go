@@ -84,7 +84,8 @@ func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *ent
 	}
 }
 
-// releaseEvacuees stops the members that waited on evacuated workers for the checkpoint that j has just saved.
+// releaseEvacuees stops the members of the multi-node job j that are on evacuated workers and were waiting for the
+// checkpoint that j has just saved.
 func (s *System) releaseEvacuees(j *entropy.Job) {
 	for _, m := range j.Members() {
 		awaits := func(e entropy.EvacuatedJob) bool { return e.AwaitsSave && e.AssignmentID == m.AssignmentID }

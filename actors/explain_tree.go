@@ -20,7 +20,7 @@ func (s *System) explainLoan(j *entropy.Job, x *entropy.Explanation) {
 	}
 }
 
-// explainFailedChild names the newest failed child of an actor that has failed, which is often the cause.
+// explainFailedChild adds the newest failed child to the explanation of a failed actor, because that child is often the cause.
 func (s *System) explainFailedChild(ctx context.Context, j *entropy.Job, x *entropy.Explanation) {
 	if j.State != entropy.Failed || !j.Spec.Actor {
 		return

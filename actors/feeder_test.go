@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// large submits the array "big", and lets the feeder make its first members.
+// large submits an array named "big" with the given number of members, and lets the feeder create the first of them.
 func (l *lab) large(members int) {
 	l.t.Helper()
 	spec := once()

@@ -122,8 +122,8 @@ func (g *graph) membersEnded(look []entropy.JobID, of entropy.JobID, n int, good
 	return g.appendAffected(look, of, false, false), ""
 }
 
-// appendAffected appends the dependents of the job or array up that may now start or fail. The all argument is true if
-// that dependency has ended, and false if only one of its members has failed.
+// appendAffected appends to look the jobs that depend on up, a job or array, and may now start or fail. The all
+// argument is true if that dependency has ended, and false if only one of its members has failed.
 func (g *graph) appendAffected(look []entropy.JobID, up entropy.JobID, all, good bool) []entropy.JobID {
 	for _, id := range g.downstream[up] {
 		w := g.waiting[id]

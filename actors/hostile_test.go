@@ -102,8 +102,8 @@ func TestRefusedChangeKeepsTheLeaseTimer(t *testing.T) {
 	}
 }
 
-// proves L-3: an assignment whose append was recorded although its outcome was
-// reported unknown is released when nobody ACKs it.
+// proves L-3: if an assignment is committed although its append reported an unknown outcome, it is still released when
+// no worker ACKs it.
 func TestUnknownOutcomeOfAnAssignment(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id := l.submit(entropy.JobSpec{})
@@ -284,7 +284,7 @@ func TestSpecIsNotShared(t *testing.T) {
 	})
 }
 
-// proves I (memory flat): jobs that end in the queue leave it.
+// proves I (memory flat): jobs that end while queued are removed from the scheduler's queue.
 func TestCanceledJobsLeaveTheQueue(t *testing.T) {
 	inLab(t, func(l *lab) {
 		for i := range 5000 {

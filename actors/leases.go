@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// outageLeaseTTL covers 30 s without service, the heartbeat before and two after, and a job's grace period.
+	// outageLeaseTTL is long enough for a 30 s outage of the control plane, plus one heartbeat interval before it, two
+	// after it, and a job's grace period.
 	outageLeaseTTL = time.Minute
-	// maxAnnouncement keeps a stop within the 30 s that the systemd unit allows.
+	// maxAnnouncement limits the wait in AnnounceStop, so that a shutdown fits the 30 s that the systemd unit allows.
 	maxAnnouncement = 15 * time.Second
 )
 
@@ -38,8 +39,8 @@ func (s *System) minLeaseTTL(spec *entropy.JobSpec) (ttl time.Duration) {
 	return ttl
 }
 
-// AnnounceStop extends the leases of multi-node jobs, so that they outlast a restart. Call it before
-// an orderly stop, while heartbeats still arrive. It waits for the next one of each member's worker.
+// AnnounceStop extends the leases of multi-node jobs, so that they outlast a restart. Call it before an orderly stop,
+// while heartbeats still arrive. It waits for the next heartbeat from each member's worker.
 func (s *System) AnnounceStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(s.cfg.Heartbeat+2*time.Second, maxAnnouncement))
 	defer cancel()

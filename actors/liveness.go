@@ -22,7 +22,8 @@ func newSavedLiveness(l Liveness) *savedLiveness {
 	return s
 }
 
-// seen returns the time of a worker's last heartbeat. A record of an earlier release has only its own time.
+// seen returns the time of a worker's last heartbeat. Records written by earlier releases lack that time, so it falls
+// back to when the record was saved.
 func (l *Liveness) seen(w entropy.WorkerID) time.Time { return cmp.Or(l.Seen[w], l.SavedAt) }
 
 // idleSaveInterval replaces saveInterval while no job has a lease, to spare flash storage.

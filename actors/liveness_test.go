@@ -108,7 +108,7 @@ func TestReturningWorkersShareASave(t *testing.T) {
 	})
 }
 
-// full fills the lab's disk, or makes room.
+// full sets whether the lab's simulated disk is full.
 func (l *lab) full(full bool) {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()

@@ -49,7 +49,7 @@ func (l *memberLeases) changed(before, j *entropy.Job) {
 	}
 }
 
-// of returns the members that a worker has.
+// of returns the assignments of multi-node job members that run on worker w.
 func (l *memberLeases) of(w entropy.WorkerID) (held []entropy.Held) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

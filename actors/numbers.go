@@ -50,7 +50,7 @@ func (n *numbering) load(ctx context.Context, store JobNumbers) (err error) {
 	return err
 }
 
-// reserve keeps an ID that is about to be submitted from becoming another job's number.
+// reserve records a numeric job ID that is about to be submitted, so that no other job gets it as its number.
 func (n *numbering) reserve(id entropy.JobID) {
 	number := numericID(id)
 	if n.store == nil || number == 0 {
@@ -63,7 +63,7 @@ func (n *numbering) reserve(id entropy.JobID) {
 	}
 }
 
-// next returns the number of a new job or array. It skips numbers that are the ID of another.
+// next returns the number for a new job or array. It skips numbers that another job or array uses as its ID.
 func (n *numbering) next(ctx context.Context, id entropy.JobID) (uint64, error) {
 	if n.store == nil {
 		return 0, nil

@@ -42,7 +42,7 @@ type (
 	scheduleService   = schedules.Service
 )
 
-// newParts connects the parts. It reads nothing and starts nothing.
+// newParts creates the subsystems and connects them. It reads no state and starts no actors.
 func (s *System) newParts() (p parts) {
 	cfg, trees := &s.cfg, &content.TreeCache{Store: s.cfg.Store}
 	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,

@@ -57,7 +57,7 @@ func TestCertainLossDoesNotWait(t *testing.T) {
 		"reboot":    func(_ *lab, w *node, _ entropy.JobID) { w.reg.BootID, w.held = "boot-2", nil; w.register() },
 		"new agent": func(_ *lab, w *node, _ entropy.JobID) { w.held = nil; w.register() },
 		"by hand": func(l *lab, _ *node, id entropy.JobID) {
-			for range 2 { // the second is a repeat
+			for range 2 { // the second call is a duplicate
 				if _, err := l.sys.Retry(context.Background(), id, entropy.Operation{ID: "now"}); err != nil {
 					l.t.Fatal(err)
 				}

@@ -67,10 +67,9 @@ type Journal interface {
 	States(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.State, error)
 	// Members counts an array's members by state. It returns the zero tally if there are none.
 	Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error)
-	// Dependents returns the jobs whose specs name a job or an array in After, the
-	// oldest first, at most limit.
+	// Dependents returns up to limit jobs whose Spec.After lists the given job or array, oldest first.
 	Dependents(ctx context.Context, id entropy.JobID, limit int) ([]entropy.JobID, error)
-	// EachBlocked calls f for every job that waits for others: its ID and Spec are set.
+	// EachBlocked calls f for every job that is waiting for its dependencies. The job's ID and Spec are set.
 	EachBlocked(ctx context.Context, f func(*entropy.Job) error) error
 	// EachOpenArray calls f for every array with unfinished members, and passes their count.
 	EachOpenArray(ctx context.Context, f func(id entropy.JobID, open int) error) error
@@ -186,15 +185,16 @@ type Config struct {
 	// TakenOver has the assignments that were running in the data of the last restore or
 	// promotion. They may have ended in the history that was lost.
 	TakenOver map[entropy.AssignmentID]bool
-	// Brakes returns the brakes, which must reflect every commit so far. It must not block. Nil means none.
+	// Brakes returns the current brakes, which keep jobs off workers where such jobs keep failing. The result must
+	// reflect every commit so far. The function must not block. If it is nil, there are no brakes.
 	Brakes func() *brake.Set
 	// Resumed is called after a worker or its GPU was resumed, even if that recorded nothing. It may be nil.
 	Resumed func(w entropy.WorkerID, gpu *entropy.Device) // gpu is nil for the whole worker
-	// Deaf reports that workers get no answers for now, so that their silence does not count.
-	// It must be quick. Nil means never.
+	// Deaf reports whether the control plane is temporarily not answering workers. Their silence does not count against
+	// their leases meanwhile. The function must return quickly. A nil function counts as false.
 	Deaf func() bool
-	// Paired reports whether a standby may take over. Jobs that must not run twice then get
-	// leases that outlast a failover. It must be quick. Nil means never.
+	// Paired reports whether a standby may take over. Jobs that must not run twice then get leases that outlast a
+	// failover. The function must return quickly. A nil function counts as false.
 	Paired func() bool
 }
 

@@ -78,7 +78,7 @@ func (s *System) toProbe(p *entropy.DirectoryProbe) (list []entropy.WorkerID) {
 	return list
 }
 
-// probe asks one worker. Nil means that it did not answer.
+// probe sends a directory probe to one worker. It returns nil if the worker did not answer.
 func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *entropy.DirectoryProbe) *entropy.DirectoryAccess {
 	s.scheduler.Tell(scheduler.Withdraw{Worker: w}) // an idle worker may be dormant; ending its claim wakes it
 	conn, err := s.tunnels.Open(ctx, w, entropy.TunnelOrder{Probe: p})

@@ -19,7 +19,7 @@ import (
 // whenever the actor or a related job changes, so it needs no durable state.
 type reaper struct {
 	s    *System
-	busy map[entropy.JobID]bool // actors that are being checked; true: check again afterwards
+	busy map[entropy.JobID]bool // actors that are being checked; the value is true if another check must follow
 }
 
 type (

@@ -43,7 +43,8 @@ func (s *System) noteLoss(before, j *entropy.Job) {
 	s.refunds.losses = append(s.refunds.losses, recentLoss{job: j.ID, assignment: id, at: s.listening.Now(), tried: 1})
 }
 
-// refundOutage offers a refund for each recent loss whenever more workers have gone down.
+// refundOutage asks each recently lost job to refund the loss to its retry budget if it was part of an outage. It asks
+// again whenever more workers have gone down.
 func (s *System) refundOutage() {
 	r := &s.refunds
 	r.mu.Lock()

@@ -80,8 +80,8 @@ func TestPinKeepsCheckpoint(t *testing.T) {
 	})
 }
 
-// proves P-4 (retention): an array of which an earlier release pruned some members has no known
-// outcome, so it cannot be a new dependency. A job that has already run after it can be retried.
+// proves P-4 (retention): if an earlier release pruned some of an array's members, the array's outcome is unknown, so
+// it cannot be a new dependency. A dependent job that has already run can still be retried.
 func TestDependencyOnPartlyPrunedArray(t *testing.T) {
 	inLab(t, func(l *lab) {
 		ctx, spec := l.t.Context(), entropy.JobSpec{Command: []string{"true"}}

@@ -57,8 +57,8 @@ func (r *retries) RetrySlot(j *entropy.Job) bool {
 
 func (r *retries) free(queue string) bool { return r.freeAfter(queue, 0, 0) }
 
-// freeAfter reports whether a slot would still be free if more were taken. all is the additional number across
-// all queues, and same the number in this queue.
+// freeAfter reports whether a retry slot would still be free after additional slots were taken. The all argument is
+// their number across all queues, and the same argument their number in this queue.
 func (r *retries) freeAfter(queue string, all, same int) bool {
 	limit := r.policy.Queues[queue].MaxRetrying
 	return (r.policy.MaxRetrying == 0 || r.total+all < r.policy.MaxRetrying) && (limit == 0 || r.queues[queue]+same < limit)
@@ -197,7 +197,8 @@ func (l *retryLevels) waits(id entropy.JobID) bool {
 	return slices.ContainsFunc(l[:], func(r *retries) bool { return r.waits(id) })
 }
 
-// startDescendant moves a job's slot to its depth. At the start, all are counted at depth 0.
+// startDescendant moves a descendant's retry slot to the job's depth in its tree. At startup, all slots are first
+// counted at depth 0.
 func (l *retryLevels) startDescendant(j *entropy.Job) {
 	if j.Retried() {
 		l[0].add(j.QueueName(), -1)

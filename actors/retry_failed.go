@@ -60,7 +60,7 @@ func (s *System) retryFailed(ctx context.Context, r *entropy.BulkRequest) (reply
 	return reply, nil
 }
 
-// failedJob returns the failed job of a filter that has a number, or nil if another run has replaced it.
+// failedJob returns the failed job that matches f and has the given number, or nil if a retry has replaced it.
 func (c *cloning) failedJob(ctx context.Context, f entropy.JobFilter, number uint64) (*entropy.Job, error) {
 	f.Number = number
 	page, err := c.s.cfg.Journal.Jobs(ctx, f)

@@ -68,7 +68,7 @@ func TestRetryFailedSkipsAJobWhoseOriginalRanAgain(t *testing.T) {
 			done := w.end(0)
 			l.wantRecovered(0)
 
-			// Running a successful job again is new work.
+			// A rerun of a successful job counts as a new job, so it is retried if it fails.
 			_, err = l.sys.Retry(l.t.Context(), done, entropy.Operation{})
 			l.wantCode(err, "")
 			w.end(1)
@@ -185,7 +185,7 @@ func TestAMultiNodeJobBlamesTheMemberThatFailed(t *testing.T) {
 	})
 }
 
-// A plain retry has failed too, and has left the dependents with the original.
+// The dependents of the original job are retried even if an earlier plain retry, which did not include them, has also failed.
 func TestRetryFailedRunsTheDependentsOfEarlierRuns(t *testing.T) {
 	for _, retried := range []entropy.JobID{"prep", "train"} {
 		for _, array := range []*entropy.ArraySpec{nil, {}} {

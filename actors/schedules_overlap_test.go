@@ -22,7 +22,7 @@ func (l *lab) update(change entropy.ScheduleSpec) {
 	}
 }
 
-// proves J-10: overlap skip sees every unfinished job of the schedule, not only the last
+// proves J-10: the "skip" overlap policy considers every unfinished job of the schedule, not only the last.
 func TestScheduleOverlapSeesAllJobs(t *testing.T) {
 	// Each case leaves one job unfinished that is not the schedule's last, and returns it.
 	cases := map[string]func(*lab, entropy.ScheduleSpec, entropy.JobID) entropy.JobID{
@@ -70,7 +70,7 @@ func TestScheduleOverlapSeesAllJobs(t *testing.T) {
 	}
 }
 
-// proves J-10: overlap skip also sees every unfinished action of a schedule.
+// proves J-10: the "skip" overlap policy also considers every unfinished action of a schedule.
 func TestScheduleOverlapOfActions(t *testing.T) {
 	inOffice(t, func(l *lab) {
 		spec := entropy.ScheduleSpec{Name: "s", Cron: "*/10 * * * *", Overlap: entropy.OverlapSkip, Action: []byte(`{"attrs":{"command":"c","ttl_sec":3600}}`)}
@@ -85,8 +85,8 @@ func TestScheduleOverlapOfActions(t *testing.T) {
 	})
 }
 
-// proves H-12: with overlap skip, missed runs go one after the other, even if each takes
-// longer than the interval, and then the schedule is back on time
+// proves H-12: with the "skip" overlap policy, missed runs execute one at a time, even if each takes longer than the
+// interval. The schedule then fires on time again.
 func TestScheduleCatchesUpInTurn(t *testing.T) {
 	inLab(t, func(l *lab) {
 		spec := nightly("s", "*/10 * * * *")

@@ -75,7 +75,7 @@ func TestScripts(t *testing.T) {
 			}()
 			inSteppedLab(t, func(l *lab, step func(time.Duration)) {
 				l.parts, l.log = newParts(), &log
-				l.crash() // with a store for checkpoints
+				l.crash() // restart, so that the control plane uses the checkpoint store
 				got = (&script{l: l, step: step, nodes: map[string]*node{}, runs: map[string]entropy.Held{}, names: map[entropy.AssignmentID]string{}}).run(string(text))
 			})
 			if *rewrite {
@@ -279,7 +279,7 @@ func (s *script) resumes(h entropy.Held) string {
 	return ""
 }
 
-// fill fills the disk, or makes room.
+// fill makes the simulated disk full, or frees it again.
 func (s *script) fill() {
 	s.l.full(s.full)
 	s.l.journal.set(func(entropy.Change) error {
@@ -334,7 +334,7 @@ func (s *script) entity(name string) string {
 	return id
 }
 
-// recorded writes what was recorded since the last command.
+// recorded prints the events that were journaled since the script's last command.
 func (s *script) recorded() {
 	s.l.journal.mu.Lock()
 	defer s.l.journal.mu.Unlock()

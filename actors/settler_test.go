@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// bench is a settler without its actor, over states that a test sets.
+// bench is a test fixture that runs a settler without an actor, on job states that the test sets.
 type bench struct {
 	settler
 	states map[entropy.JobID]entropy.State

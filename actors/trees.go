@@ -15,7 +15,7 @@ import (
 type TreeJournal interface {
 	// EachDescendant calls f for every unfinished job that has ancestors.
 	EachDescendant(ctx context.Context, f func(*entropy.Job) error) error
-	// JobEvents returns the events of a job with the versions from first to last, in order.
+	// JobEvents returns a job's events whose versions are in the range [first, last], in order.
 	JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 }
 

@@ -58,7 +58,7 @@ type Actor struct {
 	tries   int               // consecutive failures to publish that order
 }
 
-// New returns the actor of an action; it loads its state at its first message.
+// New returns the actor of an action. The actor loads the action's state when it receives its first message.
 func New(cfg *Config, id entropy.ActionID) *Actor { return &Actor{cfg: cfg, id: id} }
 
 type (

@@ -40,7 +40,7 @@ type Dispatcher struct {
 	timer *time.Timer
 }
 
-// NewDispatcher returns a dispatcher; it loads the line when it starts.
+// NewDispatcher returns a Dispatcher. When the actor starts, it fills its [Line] with the unfinished actions from cfg.Load.
 func NewDispatcher(cfg DispatcherConfig) *Dispatcher { return &Dispatcher{cfg: cfg} }
 
 // Receive handles one message.

@@ -165,7 +165,7 @@ func (e *executor) finish(t *task, typ string) {
 	}
 }
 
-// words formats counters for the log.
+// words formats the counters in stats as text for the test log.
 func words(stats map[string]int) string {
 	var b strings.Builder
 	for _, k := range slices.Sorted(maps.Keys(stats)) {

@@ -49,8 +49,8 @@ func (w *world) kill() {
 	w.after(time.Duration(1+w.r.IntN(6000))*time.Millisecond, w.boot)
 }
 
-// commit makes events durable. It reports false when the control plane was killed
-// before or after; nobody is answered then.
+// commit makes events durable. It returns false if the control plane was killed just before or after the write, in
+// which case the request gets no reply.
 func (c *plane) commit(a *entropy.Action, events []entropy.Event) (*entropy.Action, bool) {
 	w := c.w
 	if w.chance(2000) {

@@ -100,9 +100,9 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 	l.offer(e, now)
 }
 
-// lane returns the key by which an action is serialized, normally its entity. Users cannot run the commands
-// that change a job or a worker, so their actions on one are serialized only within their tenant and cannot
-// hold up an operator or another tenant.
+// lane returns the key under which actions run one at a time, normally the target entity. Users cannot run the commands
+// that change a job or a worker. For those targets, the key of a user's action therefore includes the tenant, so that
+// the action cannot hold up an operator or another tenant.
 func lane(a *entropy.Action) string {
 	switch kind, _ := entropy.SplitEntity(a.Target); kind {
 	case entropy.KindJob, entropy.KindArray, entropy.KindWorker:

@@ -39,7 +39,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	return true
 }
 
-// adoptStreaks ends the episodes of a series' streaks, and learns those streaks again.
+// adoptStreaks ends a series' open episodes of consecutive faults, and resets their statistics so that they are relearned.
 func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
 	failing := s.outcomes != nil && s.outcomes.failures.isOpen()
 	a.finishStreaks(s, time.Time{}, at, EndedAdopted)
@@ -52,8 +52,9 @@ func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
 	s.stalls, s.needs, s.members = nil, nil, nil
 }
 
-// adoptAbsences ends the waits of the named series, or of all series of its kind, that raised an alarm for a
-// missing event. Their gaps are relearned, starting from one case that ended at that step.
+// adoptAbsences accepts missing events as normal. It ends the waits that raised an alarm in the given series or, if
+// that is a kind-wide series, in the series of all the kind's entities. Their gaps are relearned, starting from one
+// case that ended at that step.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
 	for _, s := range a.series.NewestFirst() {

@@ -168,7 +168,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	case o.Alone:
 	case o.Case != "":
 		a.follow(&o, class, own, all, &r)
-		// Jobs state their durations in other series, and most other entities have only one case.
+		// Entropy's own jobs report their durations in other series, and most other entities have only one case, so both are skipped.
 		if o.Timed && !stated && !cut && o.Source != ownSource && own.within > 0 {
 			a.run(&o, own, false)
 		}
@@ -177,7 +177,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	}
 	r.Start = stat.Surprisal(own.base.Start(baseline.HourOfWeek(o.At)))
 	if o.Timed && !cut {
-		o.Latency = max(o.Latency, o.Least) // follow may have measured it
+		o.Latency = max(o.Latency, o.Least) // a.follow may have set Latency from the previous step
 		r.Timing = a.duration(&o, own, all)
 	}
 	if o.Outcome != "" && !cut {
@@ -190,8 +190,8 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 // ownSource is the source of Entropy's own events.
 const ownSource = "entropy"
 
-// undecided reports whether a run was canceled, in any spelling, or never ran. It says neither
-// whether a step works nor how long it takes.
+// undecided reports whether outcome means that a run was canceled, in any spelling, or never ran. Such a run shows
+// neither whether a step works nor how long it takes.
 func undecided(outcome string) bool {
 	return strings.HasPrefix(outcome, "cancel") || outcome == "skipped"
 }

@@ -17,8 +17,7 @@ import (
 
 var monday = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
 
-// feed hands observations in, the clock at each of them, and returns what was
-// found.
+// feed passes the observations to the analyzer, advancing its clock to the time of each, and returns the deviations found.
 func feed(a *Analyzer, all []Observation) (found []Deviation) {
 	for _, o := range all {
 		a.Observe(o, o.At)
@@ -27,12 +26,12 @@ func feed(a *Analyzer, all []Observation) (found []Deviation) {
 	return found
 }
 
-// alarms returns those of a quiet setting.
+// alarms returns the deviations that count as alarms at the quiet (default) sensitivity setting.
 func alarms(found []Deviation) []Deviation {
 	return slices.DeleteFunc(found, func(d Deviation) bool { return !d.Bounded })
 }
 
-// ofWindows leaves out the alarms about single runs, which may precede that of their window.
+// ofWindows filters out the alarms about single runs, which may precede the alarm about the window that contains them.
 func ofWindows(found []Deviation) []Deviation {
 	return slices.DeleteFunc(found, func(d Deviation) bool { return d.Channel == Run })
 }
@@ -50,7 +49,7 @@ func lognormal(r *stat.Rand, from time.Time, n int, every time.Duration, median,
 
 func ends(all []Observation) time.Time { return all[len(all)-1].At }
 
-// proves E-4: a day, and a month, of perfectly regular events stay silent.
+// proves E-4: perfectly regular events raise no alarm, over a day or over a month.
 func TestRegularIsSilent(t *testing.T) {
 	a := New(Config{})
 	var all []Observation
@@ -67,8 +66,8 @@ func TestRegularIsSilent(t *testing.T) {
 	}
 }
 
-// proves E-4: each kind of change is found within two windows, called by its
-// name, and nothing is found before it.
+// proves E-4: each kind of change is detected within two windows and classified correctly, and nothing is reported
+// before the change.
 func TestChangesAreFoundAndNamed(t *testing.T) {
 	tests := []struct {
 		name               string
@@ -94,7 +93,7 @@ func TestChangesAreFoundAndNamed(t *testing.T) {
 	}
 }
 
-// proves E-4: the same mean with a changed shape is found, and named so.
+// proves E-4: a distribution that changes its shape but keeps its mean is detected and classified correctly.
 func TestSameMeanOtherShape(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(2)
 	before := lognormal(r, monday, 3000, time.Minute, 1000, 0.3)
@@ -117,8 +116,8 @@ func TestSameMeanOtherShape(t *testing.T) {
 	}
 }
 
-// proves E-3: windows under an open deviation do not teach: when it ends, the
-// old normal is still known; when it does not end, it is adopted.
+// proves E-3: windows are not learned while a deviation is open, so the old baseline is intact when it ends. A
+// deviation that does not end becomes the new baseline.
 func TestDeviationsDoNotTeach(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(3)
 	before := lognormal(r, monday, 15*24*60, time.Minute, 1000, 0.5)
@@ -185,8 +184,8 @@ func chain(r *stat.Rand, id string, from time.Time, steps ...string) []Observati
 	return all
 }
 
-// proves E-4: a step that vanishes is found within its expected gap; a step
-// that never followed is found at once; both say what was expected.
+// proves E-4: a missing step is detected within its expected gap, and a transition that was never seen is detected at
+// once. Both reports say what was expected.
 func TestVanishedAndUnseen(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(5)
 	at := monday
@@ -225,8 +224,8 @@ func TestVanishedAndUnseen(t *testing.T) {
 	}
 }
 
-// proves E-4: what recurs by itself and stops is missed within 1.5 times its
-// learned 99 % gap, and not before nearly all are there.
+// proves E-4: a recurring event that stops is reported missing within 1.5 times its 99th-percentile gap, but not after
+// a gap of normal length.
 func TestSilenceIsMissed(t *testing.T) {
 	a := New(Config{})
 	var all []Observation
@@ -248,8 +247,7 @@ func TestSilenceIsMissed(t *testing.T) {
 	}
 }
 
-// proves E-1, E-2: duplicates, events of the future and events out of order
-// are counted, and teach nothing that is wrong.
+// proves E-1, E-2: duplicate, future-dated and out-of-order events are counted, and do not distort the baselines.
 func TestBadInput(t *testing.T) {
 	clean, dirty := New(Config{}), New(Config{})
 	r := stat.NewRand(6)
@@ -284,8 +282,8 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-// proves E-2: ten times as many entities as there is room for take bounded memory; the
-// coldest are forgotten and counted.
+// proves E-2: memory stays bounded with ten times as many entities as the limit allows. The least recently active ones
+// are evicted, and the evictions are counted.
 func TestManyEntities(t *testing.T) {
 	n := testenv.Count(50_000, 200_000)
 	room := n / 10
@@ -309,8 +307,7 @@ func TestManyEntities(t *testing.T) {
 	runtime.KeepAlive(a)
 }
 
-// proves that the analyzer is pure: the same events give the same answers, in
-// the same order, whatever maps they went through.
+// proves that the analyzer is pure: the same events give the same answers, in the same order, regardless of map iteration order.
 func TestSameEventsSameAnswers(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	run := func() (found []Deviation, health Health) {
@@ -335,8 +332,7 @@ func TestSameEventsSameAnswers(t *testing.T) {
 	}
 }
 
-// proves E-1: an entity that calls itself like a whole kind is not taken for
-// one.
+// proves E-1: an entity that has the same name as a kind-wide series is not confused with that series.
 func TestEntityNamedLikeItsKind(t *testing.T) {
 	a := New(Config{})
 	for i := range 30 {
@@ -347,8 +343,7 @@ func TestEntityNamedLikeItsKind(t *testing.T) {
 	}
 }
 
-// proves E-5: the analyzer does not feed on its own events, and reads the
-// envelope's.
+// proves E-5: the analyzer ignores its own findings as input, and builds observations from the envelopes of other events.
 func TestFromEvent(t *testing.T) {
 	if _, ok := FromEvent(&entropy.Event{Type: "entropy.deviation", EntityID: "job:1"}); ok {
 		t.Error("its own event is taken")
@@ -360,7 +355,7 @@ func TestFromEvent(t *testing.T) {
 	}
 }
 
-// proves E-2: an event takes microseconds; the number is printed.
+// proves E-2: processing one event takes microseconds. The benchmark prints the exact time.
 func BenchmarkObserve(b *testing.B) {
 	a, r := New(Config{}), stat.NewRand(7)
 	all := lognormal(r, monday, 100_000, time.Second, 1000, 0.5)

@@ -82,7 +82,7 @@ const leastShare = 0.001
 // a 99th percentile takes a hundred samples.
 const branchYoung = 100
 
-// mixID names a step of an entity or a kind, and the steps before it.
+// mixID is the cache key of a mixed expectation. It identifies a step of an entity or a kind, and the steps before it.
 type mixID struct {
 	level   *series
 	context sequence.Context

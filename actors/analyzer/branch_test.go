@@ -11,9 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// forked returns one case of a process whose second step waits a minute for
-// "quick" and an hour for "slow"; which comes is told by the first step when
-// the context knows, else by chance.
+// forked returns one case of a process whose second step is followed either by "quick" after a minute or by "slow"
+// after an hour. If context is true, the first step reveals which one follows; otherwise that is unpredictable.
 func forked(r *stat.Rand, i int, at time.Time, context bool) []Observation {
 	first, next, median := "web", "quick", time.Minute
 	slow := r.Float64() < 0.3
@@ -31,8 +30,8 @@ func forked(r *stat.Rand, i int, at time.Time, context bool) []Observation {
 	return []Observation{o(first, at), o("check", check), o(next, end)}
 }
 
-// learnForked feeds cases, three hours apart, and returns what was found after
-// the first 300 and when the next would begin.
+// learnForked feeds n forked cases to the analyzer, three hours apart. It returns the deviations found after the first
+// 300 cases, and the start time of the next case.
 func learnForked(a *Analyzer, r *stat.Rand, n int, context bool) (found []Deviation, at time.Time) {
 	for i := range n {
 		at = monday.Add(time.Duration(i) * 3 * time.Hour)
@@ -43,12 +42,12 @@ func learnForked(a *Analyzer, r *stat.Rand, n int, context bool) (found []Deviat
 	return found, at.Add(3 * time.Hour)
 }
 
-// proves E-8: where the context says which step comes, late is judged by how
-// long that step takes, and not by all that may follow elsewhere.
+// proves E-8: if the earlier steps determine the next step, its deadline depends on that step's gaps alone, not on
+// those of all possible successors.
 func TestLateGivenTheNextStep(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(8)
 	found, at := learnForked(a, r, 1500, true)
-	if len(found) > 4 { // late ones, each wrong for one in a thousand
+	if len(found) > 4 { // about one case in 1,000 is falsely reported late
 		t.Fatalf("%d deviations in 1,200 quiet cases, the first %+v", len(found), found[0])
 	}
 	for first, within := range map[string]time.Duration{"web": 4 * time.Minute, "mail": 4 * time.Hour} {
@@ -66,8 +65,8 @@ func TestLateGivenTheNextStep(t *testing.T) {
 	}
 }
 
-// proves E-8: where chance decides, the survival is that of the mixture, to a
-// fifth, and not that of one log-normal through both humps.
+// proves E-8: if the next step is random, the expected gap matches the mixture of both steps' distributions to within
+// 20%, rather than a single log-normal fitted to both.
 func TestSurvivalOfAMixture(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(9)
 	_, at := learnForked(a, r, 1500, false)
@@ -86,14 +85,14 @@ func TestSurvivalOfAMixture(t *testing.T) {
 	if back := p.Expect.Tail(until); math.Abs(back-0.001) > 1e-5 {
 		t.Errorf("one in a thousand is longer than %v, of which %.6f are", until, back)
 	}
-	// One in a thousand of all is one in 300 of the slow.
+	// 30% of the cases are slow, so a tail probability of 1/1,000 overall is 1/300 among the slow cases.
 	want := time.Duration(float64(time.Hour) * math.Exp(0.2*stat.NormalQuantile(1-0.001/0.3)))
 	if ratio := float64(until) / float64(want); ratio < 0.85 || ratio > 1.3 {
 		t.Errorf("until %v, by the process itself %v", until, want)
 	}
 }
 
-// proves E-2: a step with any number of successors keeps gaps for a few.
+// proves E-2: a step keeps separate gaps for only a few successors, however many it has.
 func TestBranchesAreBounded(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	a := New(Config{})

@@ -73,7 +73,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 			k.counts.Begin()
 			k.novelty.begun++
 			c.serial = k.novelty.begun
-			if o.Source != ownSource { // its failures are outcomes
+			if o.Source != ownSource { // failures of Entropy's own jobs are detected from their outcomes
 				a.checkGoals(k, o.At)
 				k.underway = append(k.underway, c)
 			}
@@ -126,7 +126,7 @@ func (a *Analyzer) order(k *kind, c *openCase, o *Observation, own, all *series)
 	}
 	if first && len(c.symbols) < maxSteps && !c.mixed && o.Source != ownSource { // Entropy's lifecycles cannot skip a step
 		level := own
-		if !own.inCase { // the entity may never come again
+		if !own.inCase { // use the kind-wide series, because this may be the entity's only case
 			level, own.inCase = all, true
 		}
 		a.checkNeeds(k, c, o, level, symbol)
@@ -176,9 +176,9 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 	}
 }
 
-// shouldLearnGap reports whether to learn a gap that ended in stage st. Gaps that ended before the stage certain are
-// learned, since every distribution has occasional late values. Longer gaps are learned only after they have
-// persisted for Config.Adopt.
+// shouldLearnGap reports whether to learn a gap that ended in stage st. Gaps that ended before the final stage,
+// "certain", are learned, since every distribution has occasional late values. Longer gaps are learned only after they
+// have persisted for Config.Adopt.
 func (a *Analyzer) shouldLearnGap(s *series, st stage, at time.Time) bool {
 	if st != certain {
 		s.repeats, s.absent = 0, time.Time{}
@@ -430,8 +430,8 @@ func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	a.found = append(a.found, d)
 }
 
-// running reports whether the wait is for the end of one of Entropy's own jobs. The peer comparison, which also
-// sees the job's progress, reports it to people as "stuck".
+// running reports whether the wait is for the end of one of Entropy's own jobs. An overdue job is reported to users as
+// "stuck" by the peer comparison, which also sees the job's progress.
 func (w *wait) running() bool {
 	return w.source == ownSource && w.of.class == "jobs" && (w.series.step == "started" || w.series.step == "reattached")
 }
@@ -456,7 +456,7 @@ func (a *Analyzer) reportTransition(o *Observation, c *openCase, count, bits, se
 	after := "at the start of a case"
 	if m := a.kinds[c.class]; m != nil && len(c.steps) > 0 {
 		after = "after " + c.last.step
-		if !c.mixed { // the counts are those of the last two steps
+		if !c.mixed { // the counts are conditional on the last two steps, so mention both
 			after = "after " + m.model.Name(c.context[1]) + " → " + c.last.step
 		}
 	}

@@ -103,7 +103,8 @@ func numberIn(s string) float64 {
 	return x
 }
 
-// agrees reports whether a part of a sentence states a value. A bool is the verdict of a check of its own.
+// agrees reports whether said, a fragment of an alarm's explanation, matches value. A bool value is the result of a
+// check that the caller has already made.
 func agrees(said string, value any) bool {
 	switch v := value.(type) {
 	case bool:

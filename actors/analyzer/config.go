@@ -23,7 +23,7 @@ type Config struct {
 	Discovery detect.DiscoveryConfig // the bound on false alarms
 }
 
-// windows returns the bound for windows: half of the false alarms allowed.
+// windows returns the false alarm limit for window tests, which get half of the false alarms allowed.
 func (c Config) windows() detect.DiscoveryConfig {
 	d := c.Discovery.WithDefaults()
 	d.FalseAlarms /= 2

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// proves E-4: a thousand cases that wait in one queue are one cause: a few of them are told, the
-// others are counted, and only what was told ends.
+// proves E-4: when a thousand cases are overdue in one queue, only a few are reported and the rest are counted. Only
+// the reported ones get an end event.
 func TestCrowd(t *testing.T) {
 	a := New(Config{})
 	at := monday
@@ -33,7 +33,7 @@ func TestCrowd(t *testing.T) {
 	if told = slices.DeleteFunc(told, func(d Deviation) bool { return d.Channel == Stalled && d.Bounded }); len(told) != all-1 {
 		t.Errorf("%d alarms stand for the crowd", all-len(told))
 	}
-	if len(told)+len(untold) != 3*queued { // each was late, then missing, then surely so
+	if len(told)+len(untold) != 3*queued { // each case passed three stages: late, missing and certain
 		t.Errorf("%d are told and %d are not, of %d", len(told), len(untold), 3*queued)
 	}
 	if n := len(alarms(slices.Clone(told))); n != smallCrowd {

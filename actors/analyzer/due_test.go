@@ -21,8 +21,8 @@ func berlin(t *testing.T) *time.Location {
 	return zone
 }
 
-// daily returns the runs of a job on the days that run says, at a minute of the day by
-// the clock on the wall of a zone, scattered by sigma minutes.
+// daily returns a job's runs on the days for which run returns true. Each starts at the given minute of the day in
+// local time, with a standard deviation of sigma minutes.
 func daily(r *stat.Rand, name string, from time.Time, days int, minute, sigma float64, run func(time.Weekday) bool) []Observation {
 	var all []Observation
 	for d := range days {
@@ -38,10 +38,9 @@ func daily(r *stat.Rand, name string, from time.Time, days int, minute, sigma fl
 func workdays(d time.Weekday) bool { return d != time.Saturday && d != time.Sunday }
 func everyDay(time.Weekday) bool   { return true }
 
-// proves E-4: what runs on working days is due at its time by the clock on the wall,
-// over summer time and weekends; when it does not run on a Tuesday that is said within
-// the hour, late and missing once each, which its gaps, with weekends in them, would
-// say that night.
+// proves E-4: a weekday job is due at its usual local time, across weekends and daylight saving changes. A missed
+// Tuesday run is reported within the hour, once as late and once as missing. The gaps alone, which include weekends,
+// would not reveal it until that night.
 func TestDueOnWorkdays(t *testing.T) {
 	zone := berlin(t)
 	a, r := New(Config{Zone: zone}), stat.NewRand(41)
@@ -76,7 +75,7 @@ func TestDueOnWorkdays(t *testing.T) {
 	}
 }
 
-// proves E-4: around midnight a run of 23:58 and one of 00:03 are of the same due time.
+// proves E-4: runs at 23:58 and at 00:03 belong to the same due time, although their dates differ.
 func TestDueAroundMidnight(t *testing.T) {
 	zone := berlin(t)
 	a, r := New(Config{Zone: zone}), stat.NewRand(42)
@@ -99,8 +98,8 @@ func TestDueAroundMidnight(t *testing.T) {
 	}
 }
 
-// proves E-4: MET, LATE, MISSING and EXPECTED; pooled while a day of the week has fewer
-// than twenty; a day it does not run on is not due.
+// proves E-4: due runs are classified as MET, LATE, MISSING or EXPECTED. A weekday with fewer than twenty runs uses the
+// times of all days, and no run is due on a weekday on which the job never runs.
 func TestDueRuns(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(43)
 	start := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -141,7 +140,7 @@ func TestDueRuns(t *testing.T) {
 	}
 }
 
-// proves E-4: what has no time of the day has no due time.
+// proves E-4: an event that has no regular time of day gets no due time.
 func TestNoDueTime(t *testing.T) {
 	r := stat.NewRand(44)
 	for name, next := range map[string]func(i int) time.Duration{
@@ -164,8 +163,7 @@ func TestNoDueTime(t *testing.T) {
 	}
 }
 
-// proves E-4: of what is always on time few are called late, also where it is sometimes
-// later than others, and none is an alarm.
+// proves E-4: few runs of a punctual job are reported late, even if its start times vary, and none raises an alarm.
 func TestDueFalseAlarms(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	var r *stat.Rand
@@ -174,7 +172,7 @@ func TestDueFalseAlarms(t *testing.T) {
 		"exponential": func() float64 { return 540 + 10*r.Exponential() },
 		"lognormal":   func() float64 { return 540 + 10*math.Exp(0.8*r.Normal()) },
 	} {
-		r = stat.NewRand(45) // whatever the order of the map
+		r = stat.NewRand(45) // reseed, so that map order does not affect the result
 		a, late, alarms, runs := New(Config{}), 0, 0, 0
 		for job := range testenv.Count(6, 30) {
 			for d := range 300 {

@@ -59,7 +59,7 @@ func (a *Analyzer) finish(e *episode, entity, step, channel string, at time.Time
 		return
 	}
 	end := Ended{Entity: entity, Step: step, Channel: channel, From: e.from, At: at, How: how, Repeats: e.escalations}
-	if channel != Value { // its range may have learned the episode by now
+	if channel != Value { // a numeric series' range may already include the episode's values
 		end.Why = a.Present(entity, step, channel)
 	}
 	a.ended = append(a.ended, end)

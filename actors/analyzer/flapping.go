@@ -14,7 +14,8 @@ type cadence struct {
 	returned  time.Time     // end of the last unusually long absence
 	tolerated time.Duration // while flapping, the longest absence that raises no new alarm
 
-	// The sum of the gaps that raised no alarm, the longest of them, and the sum of those after it.
+	// Statistics of the gaps that raised no alarm: span is their sum, longest is their maximum, and steady is the sum
+	// of the gaps since the longest one.
 	span, longest, steady time.Duration
 }
 
@@ -28,8 +29,8 @@ func (c *cadence) usual() time.Duration {
 	return gaps[len(gaps)/2]
 }
 
-// came notes that an event ended a wait. After two brief outages that raised alarms, further
-// ones are the same fault, and raise an alarm only if they are much longer.
+// came records the arrival of an awaited event. After two brief outages have raised alarms, further outages count as
+// the same fault, and raise an alarm only if they are much longer.
 func (c *cadence) came(w *wait, gap time.Duration, at time.Time) {
 	recent := at.Sub(c.returned) <= flapSpan
 	if !recent {
@@ -59,10 +60,11 @@ const (
 	// burstRatio is the ratio of the 99th-percentile gap to the median above which events come in bursts. For
 	// random arrivals it is 6.6.
 	burstRatio = 100
-	// A series must have lasted this many times its longest pause, if its gaps are regular and if they are not.
+	// To be expected to recur, a series must have lasted this many times as long as its longest pause. The first factor
+	// applies to regular gaps, the second to irregular ones.
 	regularPauses   = 6
 	irregularPauses = 20
-	// leastSchedule is how long regular runs must go on to be more than a loop in a script.
+	// leastSchedule is how long regular runs must continue to count as a schedule rather than as a loop in a script.
 	leastSchedule = 10 * time.Minute
 )
 

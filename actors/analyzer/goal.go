@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// goal learns the last step that nine in ten cases of an entity, or of a kind, reach. Nothing is awaited after a step
-// that ends its cases, such as a new error, so only the goal shows that they no longer finish.
+// goal learns the last step that 90% of the cases of an entity or kind reach. If cases start to end early at another
+// step, such as a new error, no next step is expected and none is reported missing. Only the comparison with the goal
+// shows that those cases no longer finish.
 type goal struct {
-	step  *series // its members hold the streak of cases that ended without it; may be nil
+	step  *series // the goal step's series, or nil; step.members is the streak of cases that ended without it
 	cases float32
 	had   map[string]float32 // the cases that had each step
 }
@@ -38,8 +39,8 @@ func (g *goal) learn(steps []string) (last string) {
 	return last
 }
 
-// checkGoals judges the cases of a kind that have come to rest, in the order in which they began. It does not wait for
-// them to settle, which takes Config.Idle after a new step. A case that goes on and on is passed over.
+// checkGoals compares a kind's closed or idle cases with their goals, in the order in which they began. It does not
+// wait for them to settle, which takes Config.Idle after a new step. A case that stays active for too long is skipped.
 func (a *Analyzer) checkGoals(k *kind, at time.Time) {
 	for len(k.underway) > 0 {
 		c := k.underway[0]
@@ -61,8 +62,8 @@ func (a *Analyzer) checkGoals(k *kind, at time.Time) {
 	}
 }
 
-// endedInOrder reports whether a resting case has ended, and is neither left to the checks for stalls and parallel steps
-// nor canceled.
+// endedInOrder reports whether a closed or idle case has ended and can be compared with its goal. That excludes
+// canceled cases, and stalled or parallel ones, which have their own checks.
 func (k *kind) endedInOrder(c *openCase) bool {
 	return (c.closed || c.wait.stage == idle && c.patience > 0 && !c.last.mayEnd && !c.last.above.mayEnd) &&
 		!c.mixed && !c.overlapped && k.members[c.entity] == nil && len(c.steps) < maxSteps && !undecided(c.last.step)
@@ -95,12 +96,12 @@ func (a *Analyzer) missedGoal(s *series, c *openCase, at time.Time) bool {
 	t := s.members
 	muted := a.muted(c.entity, s.step, c.at) || a.muted(c.entity, s.step, at)
 	switch {
-	case t.isOpen() && namesFailure(c.last.step): // never the new normal
+	case t.isOpen() && namesFailure(c.last.step): // a failure is never adopted as normal
 		t.failed(c.from)
 	case !t.isOpen() && (muted || t.length > 0 && c.from.Sub(t.since) < time.Duration(t.length)*apart):
 		t.count(true, c.from)
 	default:
-		a.followMute(s, at) // the step has no events of its own to do so
+		a.followMute(s, at) // normally the step's events trigger this call, but there are none
 		a.lacksMember(s, c, false, at)
 	}
 	return t.n() >= fewEvents && t.bad() <= t.n()/10

@@ -132,8 +132,9 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 // warmUpLimit is the p-value below which a case of the warm-up is taken for faulty.
 const warmUpLimit = 1e-3
 
-// learnScores learns the scores of a case. Those of the warm-up were not tested, and a few faulty ones would hide all
-// later faults. They are therefore learned together, the least surprising first, and the last tenth must fit the others.
+// learnScores learns the scores of a case. Cases in the warm-up period are not tested, and learning a few faulty ones
+// would hide all later faults. Their scores are therefore learned in one batch, the least surprising first, and the
+// most surprising tenth only if they fit the others.
 func (k *kind) learnScores(x sequence.CaseSurprise) {
 	if k.norm.N() > 0 {
 		k.norm.Learn(x)
@@ -188,7 +189,7 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 	p := least
 	a.whole.Note(at, p)
 	a.recordTest(Sequence, p)
-	if p > a.config.singles().Q { // the limit is never above it
+	if p > a.config.singles().Q { // the alarm threshold never exceeds Q
 		return false
 	}
 	limit := a.whole.Share()

@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// tickets feeds n cases of a help desk, ten minutes apart: opened, then one to
-// three answers, then closed, sometimes escalated; odd ones are made by the caller.
+// tickets feeds n help desk cases to the analyzer, ten minutes apart. Each is opened, answered one to three times,
+// sometimes escalated, and closed. If odd(i) is not nil, it replaces the steps of case i.
 func tickets(a *Analyzer, r *stat.Rand, at *time.Time, n int, odd func(i int) []string) (found []Deviation) {
 	for i := range n {
 		steps := []string{"open"}
@@ -28,7 +28,7 @@ func tickets(a *Analyzer, r *stat.Rand, at *time.Time, n int, odd func(i int) []
 			steps = s
 		}
 		c := chain(r, fmt.Sprint("t", at.Unix()), *at, steps...)
-		for j := range c { // cases overlap nothing and are late for nothing
+		for j := range c { // one second per step, so that cases never overlap and no step is late
 			c[j].At = at.Add(time.Duration(j) * time.Second)
 		}
 		found = append(found, feed(a, c)...)
@@ -39,9 +39,8 @@ func tickets(a *Analyzer, r *stat.Rand, at *time.Time, n int, odd func(i int) []
 
 func normal(int) []string { return nil }
 
-// proves E-4: cases that end as others do stay silent, case after case; one whose
-// steps are each usual and together not is reported when it ends, with the step
-// and what is usual; it teaches nothing, so the next one is reported too.
+// proves E-4: normal cases raise no alarm. A case with an unusual combination of usual steps is reported when it ends,
+// with the step and its usual behavior. That case is not learned, so the next one like it is reported too.
 func TestOddCases(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	a, r, at := New(Config{}), stat.NewRand(21), monday
@@ -66,8 +65,7 @@ func TestOddCases(t *testing.T) {
 	}
 }
 
-// proves E-4: a case with a step that never came there is one alarm, unless both steps
-// have the same time.
+// proves E-4: a case with a transition that was never seen before raises one alarm, unless both steps have the same timestamp.
 func TestOddCaseIsSaidOnce(t *testing.T) {
 	a, r, at := New(Config{}), stat.NewRand(22), monday
 	tickets(a, r, &at, 3000, normal)
@@ -82,8 +80,8 @@ func TestOddCaseIsSaidOnce(t *testing.T) {
 	}
 }
 
-// proves E-3: odd cases do not become normal unseen, and do when they are a third
-// of all, or have been there for as long as what is adopted.
+// proves E-3: unusual cases do not silently become normal. They become normal once they make up a third of all cases,
+// or have kept occurring for Config.Adopt.
 func TestOddCasesAreAdopted(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	long := slices.Concat([]string{"open"}, slices.Repeat([]string{"answer"}, 14), []string{"close"})
@@ -141,7 +139,7 @@ func TestSlowAsAWhole(t *testing.T) {
 			t.Fatalf("a normal trip: %+v", d)
 		}
 	}
-	found := trip(func() float64 { return 2.4 }) // as one stop in 25 takes
+	found := trip(func() float64 { return 2.4 }) // about one normal stop in 25 takes this long
 	if len(found) != 1 || found[0].Direction != "slower" || !found[0].Bounded || !strings.Contains(found[0].Why[0], "slow as a whole: it took 2") {
 		t.Errorf("%+v", found)
 	}

@@ -16,10 +16,10 @@ type gauge struct {
 
 	raised time.Time // time of the last alarm
 	side   int       // 1 if the newest number is above the range, -1 if below, otherwise 0
-	left   time.Time // since when the numbers have been on the side of outlier
+	left   time.Time // when the values moved to the side of the range on which outlier lies
 }
 
-// noteSide notes on which side of the range e the number lies that was just judged.
+// noteSide records whether x, the value that was just tested, lies above, below or within the range e.
 func (g *gauge) noteSide(at time.Time, x float64, e extent) {
 	if g.outside == 0 {
 		g.side = 0
@@ -91,8 +91,7 @@ func (a *Analyzer) level(o *Observation, w *watched, x float64) bool {
 	return raised
 }
 
-// measure gives a gauge its next number, which is relative to a base, and reports whether that
-// raised an alarm.
+// measure tests x, an offset from base, against the gauge's range, and reports whether it raised an alarm.
 func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64) bool {
 	if other := w.openGauge(); other != nil && other != g {
 		g.filling, g.outside, g.excess, g.side = extent{}, 0, 0, 0

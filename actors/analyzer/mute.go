@@ -6,8 +6,8 @@ import "time"
 // holiday. No event is due during a mute, and a fault that outlasts it is reported again.
 func (a *Analyzer) Mute(muted func(entity, step string, at time.Time) bool) { a.muted = muted }
 
-// followMute notes when the events of a series enter a mute. When they leave it, the deviations
-// that began in it end, and the unfinished windows are dropped: only later events can alarm.
+// followMute tracks whether a series is muted. At the first event after a mute, it ends the deviations that began
+// during the mute and drops the unfinished windows, so that only later events can raise an alarm.
 func (a *Analyzer) followMute(s *series, at time.Time) {
 	from := s.mutedAt
 	if a.muted(s.name(), s.step, at) {

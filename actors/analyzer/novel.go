@@ -30,9 +30,9 @@ type novelty struct {
 // reach counts the cases that had a step at least a certain number of times.
 type reach struct {
 	cases  int
-	since  time.Time // the first of them
+	since  time.Time // time of the first such case
 	begun  int       // novelty.begun at that time
-	later  int       // those that began after it
+	later  int       // number of such cases that began after that time
 	common bool
 	crowd  crowd
 }
@@ -64,8 +64,8 @@ func (v *novelty) isRare(counts []reach, n int) bool {
 	return before > rareCases && others < novelShare*before && before >= (1-novelShare)*float64(counts[0].cases)
 }
 
-// updateCommon notes whether a step has been learned by its share of the cases. A share near novelShare crosses it by
-// chance, time and again, so the step becomes rare again only two standard deviations below.
+// updateCommon sets r.common if the step occurs in enough of the cases to be normal. A share near novelShare would often cross
+// that threshold by chance, so a common step becomes rare again only when its count falls two standard deviations below it.
 func (r *reach) updateCommon(begun int) {
 	limit := novelShare * float64(begun)
 	if r.common {
@@ -74,8 +74,8 @@ func (r *reach) updateCommon(begun int) {
 	r.common = r.cases > leastComplete && float64(r.cases) >= limit
 }
 
-// checkNovel raises an alarm as soon as a case has a new or rare step, for the nth time. Entropy's own lifecycles
-// have a fixed set of steps, whose faults other detectors report.
+// checkNovel raises an alarm as soon as a case has a new or rare step, or a rare repeat of one. n is the number of times that the
+// step has occurred in the case. Entropy's own lifecycles have a fixed set of steps, whose faults other detectors report.
 func (a *Analyzer) checkNovel(k *kind, c *openCase, o *Observation, own *series, s sequence.Symbol, n int) {
 	if o.Source == ownSource || c.mixed || s == sequence.Other || n > maxRepeats || len(c.symbols) >= maxSteps {
 		return
@@ -109,7 +109,8 @@ func (a *Analyzer) checkNovel(k *kind, c *openCase, o *Observation, own *series,
 	}
 }
 
-// reportNovel reports a case that had a step n times, as only some of the others did.
+// reportNovel reports a case in which a step occurred n times. The others argument is the number of other cases, and
+// some is how many of those had the step as often.
 func (a *Analyzer) reportNovel(c *openCase, o *Observation, n, some, others int) {
 	what, who := o.Step+" came at ", "none"
 	if n > 1 {

@@ -80,7 +80,7 @@ func TestAPersonNeedNotRunAProgramAgain(t *testing.T) {
 	}
 }
 
-// replay is like feed, but lets the time before each event pass first.
+// replay is like feed, but advances the clock to each event's time before passing the event to the analyzer.
 func replay(a *Analyzer, all []Observation) (found []Deviation) {
 	for _, o := range all {
 		found = append(found, a.Advance(o.At)...)

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// proves E-8: the graph of a known process has its shares, its entropy and its
-// times; an order that changes is marked.
+// proves E-8: the graph of a known process has the right probabilities, entropy and durations, and a change in the
+// order of steps is marked.
 func TestGraph(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(11)
 	at := monday
@@ -72,7 +72,7 @@ func TestGraph(t *testing.T) {
 	}
 }
 
-// proves E-8: a case that was cut off does not teach that cases end there.
+// proves E-8: the analyzer does not learn from a truncated case that cases end at its last step.
 func TestCutOffTeachesNoEnd(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(12)
 	at := monday

@@ -37,8 +37,8 @@ type outcomes struct {
 	clean    int
 
 	seen     mix    // every outcome, without decay
-	explicit bool   // of a kind: only the words of wellEnded mean success
-	goodWord string // the outcome that failures has counted as success
+	explicit bool   // set for a kind in which only the outcomes in wellEnded mean success
+	goodWord string // the outcome that counted as success in the failures field
 	failures streak
 	tainted  bool // the window overlaps an episode of failures, so it is neither tested nor learned
 }
@@ -148,7 +148,7 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 	}
 	switch {
 	case o.Source == ownSource && all.entity == entropy.KindWorker: // one broken batch causes a streak of failures on any worker
-	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // the entity may never come again
+	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // this may be the entity's only run, so count it for the kind too
 		a.failure(o, all, kind)
 		fallthrough
 	default:
@@ -160,7 +160,8 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 	}
 }
 
-// good returns the outcome that means success. In a vocabulary without a known word for it, that is the commonest.
+// good returns the outcome that means success. If the source uses none of the known words for success, that is its most
+// common outcome.
 func (x *outcomes) good(kind *outcomes) string {
 	switch {
 	case kind.explicit:
@@ -201,7 +202,7 @@ func (a *Analyzer) adoptOutcomes(s *series, at time.Time) {
 	a.tested--
 }
 
-// relearn forgets the baseline, but not what has happened.
+// relearn resets the baseline, but keeps the exact counts of past outcomes.
 func (x *outcomes) relearn() {
 	*x = outcomes{seen: x.seen, explicit: x.explicit, goodWord: x.goodWord, failures: streak{tally: tally{all: x.failures.all}}}
 }
@@ -343,7 +344,7 @@ func (x *outcomes) dispersion() float64 {
 	return max(1, sum/n)
 }
 
-// align returns the counts of a window and the normal shares over the same words.
+// align returns the window's count and the baseline's probability for each outcome, as parallel slices.
 func (x *outcomes) align(w mix) (counts, q []float64) {
 	words := make([]string, 0, len(w)+len(x.base))
 	for _, m := range [2]mix{x.base, w} {

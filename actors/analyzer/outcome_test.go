@@ -14,8 +14,8 @@ import (
 // start is when the workers begin.
 var start = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 
-// runOutcomes lets workers end jobs, one every two minutes each, failing with the
-// probability that share says, for so many of them.
+// runOutcomes makes each worker finish the given number of jobs, one every two minutes. Each job fails with the
+// probability that share returns.
 func runOutcomes(a *Analyzer, r *stat.Rand, from time.Time, jobs, workers int, share func(worker, job int) float64) (found []Deviation, at time.Time) {
 	for j := range jobs {
 		for w := range workers {
@@ -50,7 +50,7 @@ func TestBetaBinomial(t *testing.T) {
 	}
 }
 
-// proves E-4, E-7: workers that fail as often as they always did are silent.
+// proves E-4, E-7: workers whose failure rate does not change raise no alarm.
 func TestOutcomesAreSilentWhenNormal(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	const workers, days = 20, 14
@@ -70,8 +70,8 @@ func TestOutcomesAreSilentWhenNormal(t *testing.T) {
 	}
 }
 
-// proves E-4: a worker whose failures become surprising is found within two
-// windows, the others are not, and it ends when it is as it was.
+// proves E-4: a worker whose failure rate rises is detected within two windows, and the others are not reported. The
+// deviation ends when the rate returns to normal.
 func TestAWorkerThatBreaks(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(7)
 	normal := func(w, j int) float64 { return 0.02 }
@@ -105,12 +105,12 @@ func TestAWorkerThatBreaks(t *testing.T) {
 	}
 }
 
-// proves E-4: rare failures that come in bursts now and then are how it is.
+// proves E-4: occasional bursts of otherwise rare failures are learned as normal.
 func TestBurstsAreLearned(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	a, r := New(Config{}), stat.NewRand(9)
 	d, _ := runOutcomes(a, r, start, 14*24*30, 5, func(w, j int) float64 {
-		if j/60%8 == w { // an eighth of the time it fails a third of all
+		if j/60%8 == w { // each worker fails a third of its jobs for an eighth of the time
 			return 0.3
 		}
 		return 0.01
@@ -126,8 +126,8 @@ func TestBurstsAreLearned(t *testing.T) {
 	}
 }
 
-// proves E-3: a deviation of a whole kind does not stay open, and keep the kind from
-// learning, when its entities have become old enough to be tested by themselves.
+// proves E-3: a kind-wide deviation ends once the kind's entities have enough data to be tested individually. If it
+// stayed open, the kind would stop learning.
 func TestAKindIsNotOpenForEver(t *testing.T) {
 	a := New(Config{})
 	all := a.seriesFor(seriesID{"k", "s", true})

@@ -87,7 +87,7 @@ func (k *kind) isComplete(c *openCase) bool {
 	return float64(k.complete[c.set]) >= max(leastComplete, float64(k.cases)/100)
 }
 
-// interleaves reports whether a case has a usual set of steps, and is surprising only next to a parallel one.
+// interleaves reports whether a case has a usual set of steps, and its most surprising transition involves a parallel step.
 func (k *kind) interleaves(c *openCase, x *sequence.CaseSurprise) bool {
 	from, _ := k.model.Symbol(x.From)
 	to, _ := k.model.Symbol(x.To)

@@ -88,7 +88,7 @@ func (a *Analyzer) failureWords(s *series) string {
 	return fmt.Sprintf("%s; %s before %s", what, before, verb)
 }
 
-// reading is a number that a gauge was given, relative to a base.
+// reading is a value that a gauge has tested. x is its offset from base.
 type reading struct {
 	at      time.Time
 	x, base float64

@@ -21,7 +21,7 @@ type records struct {
 type extent struct {
 	low, high, n   float64
 	since          time.Time
-	blocks, widths float64 // the blocks that it was joined from, and the sum of their widths
+	blocks, widths float64 // number of blocks merged into this extent, and the sum of their widths
 }
 
 const (
@@ -32,7 +32,7 @@ const (
 	// it has an eighth as many values as the range.
 	leastBlock = 4
 	blockSpan  = 12 * time.Hour
-	// fewValues is how many numbers a range needs.
+	// fewValues is the minimum number of values in a range before new values are tested against it.
 	fewValues = 12
 	// manyValues is the number of values needed to estimate the shape of the tail.
 	manyValues = 100

@@ -158,9 +158,9 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	r.faulty, r.streak = n, slowRuns{}
 }
 
-// conclusive reports whether a streak is beyond doubt: three runs, one of them twice as far from
-// the median as the 95th percentile, by ratio. Smaller changes of a busy series are left to
-// its windows, which know the time of day.
+// conclusive reports whether a streak of slow runs is beyond doubt. That takes three runs, one of which is twice as far
+// from the median as the 95th percentile is, on a log scale. Smaller changes in a busy series are left to the window
+// tests, which account for the time of day.
 func (r *runs) conclusive(e *baseline.Expectation, stated bool) bool {
 	factor := max(1.5, float64(r.limit)/float64(e.P50))
 	return r.streak.counted >= 3 && float64(r.streak.longest) >= factor*float64(r.limit) && (stated || r.streak.longest-e.P50 >= baseline.Least)

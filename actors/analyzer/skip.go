@@ -32,7 +32,7 @@ type need struct {
 // maxNeeds bounds the earlier steps that a series follows.
 const maxNeeds = 8
 
-// checkNeeds compares the steps that a case has had with those that usually precede its new one.
+// checkNeeds detects skipped steps. It compares a case's earlier steps with those that usually precede its newest step.
 func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, step sequence.Symbol) {
 	overlaps := overlaps(o, c)
 	if s.needs == nil {
@@ -90,8 +90,8 @@ func (a *Analyzer) followSkip(s *series, n *need, had bool, at time.Time) {
 // maxMembers bounds the steps of an entity that are expected in its parallel cases.
 const maxMembers = 64
 
-// checkMembers compares a case with parallel steps that has ended with the set of steps that
-// the entity's cases usually have. Steps that vanish together raise one alarm.
+// checkMembers detects absent steps in an ended case that has parallel steps, by comparing it with the set of steps
+// that the entity's cases usually have. Steps that vanish together raise one alarm.
 func (a *Analyzer) checkMembers(k *kind, c *openCase, at time.Time) {
 	if k.members == nil || len(k.members) >= maxSets {
 		k.members = make(map[string][]string)

@@ -92,7 +92,7 @@ func (a *Analyzer) stall(w *wait) {
 	w.alarmed = w.alarmed || t.isOpen()
 }
 
-// jam raises one alarm for the many cases that are overdue at once, even if others pass them.
+// jam raises a single alarm when many cases are overdue at once, even if other cases continue on time.
 func (a *Analyzer) jam(w *wait, one *Deviation) {
 	s := w.level
 	if s.stalls == nil || s.stalls.isOpen() || s.place == nil || w.since.Before(s.stalls.ended) {

@@ -15,10 +15,11 @@ type tally struct {
 	since                   time.Time
 	all, before             census // every event, and those before the streak
 
-	// For explanations. The faults in a row may have begun before the streak, which a mute restarts.
+	// These fields are used only in explanations. A run of consecutive faults may begin before the streak, because a
+	// mute restarts the streak.
 	row             int32 // faults since the last normal event
-	broken          bool  // a normal event came between the faults since began
-	rowSince, began int64 // the first fault of row, and of the streak's row, in seconds since 1970
+	broken          bool  // a normal event has occurred between the faults since the time in began
+	rowSince, began int64 // Unix times at which the current run of faults, and the run that started the streak, began
 }
 
 // census counts events exactly, for explanations. The other counts of a tally decay, and leave out episodes.
@@ -67,8 +68,8 @@ func (t *tally) pass(at time.Time) {
 	}
 }
 
-// fail extends the streak by the event that t.all counted last. Each event in it raises the estimated rate for the next, from
-// Jeffreys' prior, so that a short clean record proves little.
+// fail extends the streak with the event that t.all counted last. Each fault in the streak raises the estimated
+// probability of the next, starting from Jeffreys' prior, so that a short fault-free history is only weak evidence.
 func (t *tally) fail(at time.Time) {
 	if t.n() == 0 && t.length == 0 {
 		t.first = at.Unix()
@@ -105,7 +106,7 @@ type streak struct {
 	alarmed int32 // the streak's length when the episode opened
 }
 
-// alarming returns the significance level, and whether the streak is significant and has reached the length least.
+// alarming returns the significance level, and whether the streak is significant and has the given minimum length.
 func (a *Analyzer) alarming(t *tally, least int32, at time.Time) (limit float64, yes bool) {
 	limit = a.chanceAfter(t.n(), t.perDay(at))
 	return limit, t.n() >= fewEvents && t.length >= least && t.p <= limit
@@ -152,7 +153,7 @@ const monthly = 1.0 / 20
 func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 	x := s.outcomes
 	t := &x.failures
-	if good := x.good(kind); good != x.goodWord { // the counts so far took another word for success
+	if good := x.good(kind); good != x.goodWord { // the existing counts treated a different outcome as success
 		a.finish(&t.episode, s.name(), s.step, Outcome, o.At, EndedGivenUp)
 		x.goodWord, t.tally = good, tally{}
 	}
@@ -180,7 +181,7 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 		Entropy: test.entropy, Normal: test.normal, JSD: test.divergence, Why: []string{a.failureWords(s), "now: " + o.Outcome}})
 }
 
-// examples returns a case as the example of an alarm.
+// examples returns the list of example cases for an alarm about the case id.
 func examples(id string) []string {
 	if id == "" {
 		return nil

@@ -18,7 +18,7 @@ type watched struct {
 	levels
 	trace  sketch.Trace
 	normal stat.Envelope // distribution of the surprisal of its normal values
-	quiet  int           // values still to exclude from normal after a report
+	quiet  int           // number of further values to keep out of the normal field after a report
 }
 
 // mostValue bounds the size of a number, so that no difference of two overflows.

@@ -20,9 +20,8 @@ func readings(r *stat.Rand, from time.Time, n int, level float64) []Observation 
 	return all
 }
 
-// proves E-2, E-4: numbers that come alone are watched; a jump is found at once,
-// once, and said which way; numbers of steps that state how long they took are not
-// watched.
+// proves E-2, E-4: the values of events without a duration are tested, and a jump is reported immediately, once, with
+// its direction. The values of events with a duration are not tested.
 func TestValues(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(31)
 	before := readings(r, monday, 3000, 40)
@@ -48,8 +47,8 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// proves E-4: on noise, also such as depends on itself, scatters unevenly or has a
-// rhythm, there are at most three false alarms in 1,000 series-days.
+// proves E-4: noise raises at most three false alarms in 1,000 series-days, even if it is autocorrelated, uneven in
+// spread or periodic.
 func TestValuesOfNoise(t *testing.T) {
 	series := testenv.Count(4, 20)
 	if testenv.Race {
@@ -80,8 +79,8 @@ func TestValuesOfNoise(t *testing.T) {
 	}
 }
 
-// proves E-1, E-2: numbers that are none, too large or older than others break
-// nothing; and of a hundred thousand series as many are watched as there is room for.
+// proves E-1, E-2: NaN, huge and out-of-order values do no harm. Of 100,000 numeric series, only as many as the limit
+// allows are tracked.
 func TestStrangeValues(t *testing.T) {
 	a := New(Config{Values: 100, Series: 1000})
 	for i, x := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.MaxFloat64, -math.MaxFloat64, 1, math.MaxFloat64} {
@@ -106,8 +105,8 @@ func TestStrangeValues(t *testing.T) {
 	}
 }
 
-// proves E-1: a number is the attribute "value" when that is one; another type
-// there spoils nothing else.
+// proves E-1: the attribute "value" is used only if it is a number. Any other type is ignored, without affecting the
+// rest of the event.
 func TestValueFromEvent(t *testing.T) {
 	for attrs, want := range map[string]Observation{
 		`{"value": 12.5}`:                      {Value: 12.5, Valued: true},

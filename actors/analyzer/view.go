@@ -105,7 +105,7 @@ func (a *Analyzer) viewTimes(v *View, s *series) {
 	}
 }
 
-// seriesOf returns the series that an entity and a step name.
+// seriesOf returns the ID of the series for an entity name and a step.
 func seriesOf(name, step string) seriesID {
 	class, id := entropy.SplitEntity(name)
 	if id == "*" {

@@ -143,7 +143,7 @@ func (s *series) ready() bool {
 	return s.past.N() >= baseline.Windows && s.norm().N() >= baseline.Young
 }
 
-// remember adds a normal window to the past.
+// remember adds the summary of a normal window to s.past.
 func (s *series) remember(x baseline.Summary) {
 	if s.past == nil {
 		s.past = new(baseline.Past)

@@ -74,7 +74,7 @@ type entry struct {
 	next  time.Time          // the first nominal time after the mark, or the next recheck; zero if there is none
 }
 
-// New returns an actor; it loads the schedules when it starts.
+// New returns an Actor, which loads the schedules from the journal when it starts.
 func New(cfg Config) *Actor { return &Actor{cfg: cfg} }
 
 // Change modifies one schedule. The reply is a *[entropy.Schedule].

@@ -73,8 +73,8 @@ func (e *entry) step(now, outage time.Time) *step {
 	s := &step{schedule: e.Schedule}
 	if e.Overlap == entropy.OverlapSkip && cmp.Or(e.CatchUp, entropy.CatchUpNone) != entropy.CatchUpNone &&
 		!outage.After(now) && !e.table.Next(e.Mark).After(outage) {
-		// Missed runs go one after the other. Times that pass meanwhile do not displace them,
-		// and are skipped as overlaps afterward, so that the schedule always gets back on time.
+		// Missed firings run one at a time. Firings that become due meanwhile do not replace them, and are later
+		// skipped as overlaps, so that the schedule always catches up.
 		s.catchingUp, now = true, outage
 	}
 	var fire []time.Time

@@ -25,7 +25,7 @@ func TestEveryState(t *testing.T) {
 			t.Errorf("%s: %v\n%s", cfg.Name, r.Violation, strings.Join(r.Violation.Path, "\n"))
 			continue
 		}
-		// Only the full size, which has no limit of states, can exhaust a scenario.
+		// Only the full-size test run, which does not limit the number of states, can explore a scenario exhaustively.
 		if finite := cfg.Assignments != 3 && cfg.MaxStates == 0; r.Exhausted != finite || r.States < 10_000 {
 			t.Errorf("%s: %s", cfg.Name, r)
 		}

@@ -91,7 +91,7 @@ func (s *state) key() string {
 	return a
 }
 
-// encode writes a state with its workers as they are, or exchanged.
+// encode serializes the state. If swap is set, it exchanges the two workers.
 func (s *state) encode(swap bool) string {
 	e := encoder{swap: swap, b: make([]byte, 0, 160)}
 	e.job(s.job)

@@ -36,7 +36,7 @@ func (w *walker) add(step string, n *state, moved, command bool, b *broken) {
 	w.out = append(w.out, successor{step, n, b, moved, command})
 }
 
-// decide runs a command on a copy of the state. It passes the result to then, which may update the environment.
+// decide runs a command on a copy of the state. It passes the result to the callback, which may update the environment.
 func (w *walker) decide(step string, cmd entropy.JobCommand, now time.Time, then func(n *state, d *entropy.Decision, err error) *broken) {
 	n := w.s.clone()
 	base, cmd := w.cfg.Mutant.mutate(n.job, cmd)

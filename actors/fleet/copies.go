@@ -21,8 +21,8 @@ type refusedHost struct {
 	first, last time.Duration // listening times of its first and last refusal
 }
 
-// admit decides whether a registration with the worker's key may take its name, and remembers
-// the hosts that may not.
+// admit decides whether a host that registers with the worker's key may take the worker's name. It remembers the hosts
+// that it refuses.
 func (s *Session) admit(m *Register) error {
 	if m.KeyHash != s.worker.KeyHash || slices.Contains(s.worker.PastNonces, m.Nonce) || m.Local && !s.met {
 		return nil // Worker.Register handles the first two cases
@@ -67,8 +67,8 @@ func (r *Registry) admitted(h entropy.WorkerHost) {
 	}
 }
 
-// copies returns the hosts that were refused recently although the worker is alive. A host that
-// looks like a quick reboot counts only once the worker was heard again. The caller holds the lock.
+// copies returns the hosts that recently presented the key of a live worker and were refused. A host that could be the same
+// machine after a quick reboot is included only if the original has been heard from since. The caller holds the lock.
 func (r *Registry) copies(s *workerEntry) (hosts []entropy.WorkerHost) {
 	if s.worker.State != entropy.WorkerAlive {
 		return nil

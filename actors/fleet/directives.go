@@ -94,7 +94,7 @@ func (d *directives) prune(held []entropy.Held) {
 	}
 }
 
-// reset forgets the stops of an agent process that is gone.
+// reset drops the stop directives that were meant for a previous agent process.
 func (d *directives) reset() {
 	clear(d.stops)
 	d.recall = 0

@@ -256,7 +256,7 @@ const maxMissed = 1 << 20
 // plausibleSeq reports whether seq is a plausible heartbeat number. One that is far ahead would make all later
 // heartbeats look stale, and so end the leases of a live worker.
 func (s *Session) plausibleSeq(seq uint64) bool {
-	if !s.met { // the worker may have counted for years
+	if !s.met { // the worker's sequence number may have been growing for years
 		return seq < math.MaxInt64
 	}
 	return seq <= s.beatSeq+maxMissed

@@ -14,7 +14,7 @@ import (
 // and failed on none. Suspects remembers the last maxRuns runs that used a GPU, in memory
 // only, and is safe for concurrent use.
 //
-// Deprecated: the control plane no longer uses it. It brakes a GPU for the user whose jobs fail there.
+// Deprecated: the control plane no longer uses it. Instead, it restricts a GPU only for the user whose jobs fail on it.
 type Suspects struct {
 	mu   sync.Mutex
 	runs []deviceRun // oldest first

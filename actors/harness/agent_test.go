@@ -153,7 +153,7 @@ func (a *agent) beat() {
 	a.later(a.w.shape.heartbeat, a.beat)
 }
 
-// trusted is how long a lease may be relied on after it was asked for.
+// trusted returns how long the agent may rely on a lease, counted from when it sent the request.
 func (a *agent) trusted() time.Duration { return a.w.shape.ttl - time.Second - a.w.shape.ttl/100 }
 
 // follow polls for changes to the directives in an endless loop.
@@ -337,7 +337,7 @@ func (a *agent) report() {
 	}
 }
 
-// retry reports entries again after a pause.
+// retry reports the given spooled results again after a pause.
 func (a *agent) retry(entries []*entry) {
 	a.later(a.w.between(100*time.Millisecond, 2*time.Second), func() {
 		for _, e := range entries {

@@ -29,7 +29,7 @@ type conducting struct{ c *control }
 
 var _ es.Conductor = conducting{}
 
-// Enter begins a wait of the control plane.
+// Enter implements es.Conductor for the control plane's goroutines.
 func (c conducting) Enter() func() {
 	wait := c.c.w.con.enter(c.c.plane)
 	return func() { wait() }

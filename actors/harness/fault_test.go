@@ -20,7 +20,7 @@ const (
 	afterWrite
 )
 
-// takeIOError returns the fault that waits for the next commit.
+// takeIOError returns the fault that is to be injected into the next commit.
 func (w *world) takeIOError() ioError {
 	e := w.disk.ioError
 	w.disk.ioError = noError

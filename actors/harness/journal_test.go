@@ -263,7 +263,7 @@ func (j *journal) Position() entropy.Position {
 // Tap and the methods below implement actors.Journal.
 func (j *journal) Tap(f func([]entropy.Change)) { j.taps = append(j.taps, f) }
 
-// UnmadeArrays finds none: the arrays of a history are small.
+// UnmadeArrays returns nil, because the simulated arrays are small enough to be created in full at submission.
 func (j *journal) UnmadeArrays(context.Context) ([]*entropy.Array, error) { return nil, nil }
 
 func (j *journal) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {

@@ -85,7 +85,7 @@ func (s *shelf) Discard(a entropy.AssignmentID) {
 	}
 }
 
-// AppendLog takes only whole output, which is all that the agents send.
+// AppendLog accepts only an attempt's complete output, because the simulated agents never send it in parts.
 func (s *shelf) AppendLog(a entropy.AssignmentID, _ string, _ int64, p []byte) (int64, error) {
 	if !s.alive() {
 		return 0, gone()

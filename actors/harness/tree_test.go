@@ -30,7 +30,7 @@ type script struct {
 
 const (
 	deepest  = 3 // maximum depth of a tree
-	messages = 2 // from each sender
+	messages = 2 // number of messages from each sender
 )
 
 func newForest(w *world) *forest {
@@ -198,7 +198,7 @@ func (a *attempt) spawn(s *script) {
 	})
 }
 
-// report sends to the parent, and goes on to receive.
+// report sends the attempt's messages to its parent job, and then starts receiving.
 func (a *attempt) report(s *script) {
 	next := func() { a.receive(0) }
 	if s.detached {

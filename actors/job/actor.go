@@ -55,7 +55,7 @@ type Config struct {
 	Backlog   func() bool // reports whether the queue is so long that a new job will not be assigned soon
 	Logger    *slog.Logger
 
-	// Events reads the events of a job with the versions from first to last.
+	// Events reads a job's events whose versions are in the range [first, last].
 	Events func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 
 	// NumberJump is the last job number that a restore or promotion has skipped, or 0.
@@ -102,7 +102,7 @@ type Actor struct {
 	loadFailed bool // the state is unknown after a journal error, so the actor stays in memory and retries
 }
 
-// New returns the actor of a job; it loads its state at its first message.
+// New returns the actor of a job. The actor loads the job's state when it receives its first message.
 func New(cfg *Config, id entropy.JobID) *Actor {
 	return &Actor{cfg: cfg, id: id, entity: entropy.Entity(entropy.KindJob, string(id))}
 }

@@ -2,8 +2,8 @@ package job
 
 import "github.com/entropy-fabric/entropy"
 
-// defersEnd reports whether a command would end a grant that its worker may still start. The
-// timer then ends the grant when that time is over, unless the worker reports it first.
+// defersEnd reports whether a command must be deferred because it would end a grant that the worker may still start.
+// The timer then ends the grant once the deadline for starting it has passed, unless the worker reports on it first.
 //
 // Invariant: a job without a lease does not start, so it can be canceled or held at once.
 func (a *Actor) defersEnd(cmd entropy.JobCommand) bool {

@@ -80,8 +80,8 @@ func (a *Actor) heardAt(id entropy.AssignmentID, w entropy.WorkerID) string {
 	return cmp.Or(a.seen[id], a.cfg.Now().Add(-a.cfg.Fleet.Silence(w, a.cfg.Listening()))).UTC().Format(time.RFC3339)
 }
 
-// noteRunning records that an assignment was running at a time. Unlike the renewal of its lease, that is by
-// the wall clock, so it tells how long the attempt ran even after an outage of the control plane.
+// noteRunning records that an assignment was running at the given time. Unlike a lease renewal, this uses wall-clock
+// time, so it shows how long the attempt ran even after an outage of the control plane.
 func (a *Actor) noteRunning(id entropy.AssignmentID, at time.Time) {
 	if a.seen == nil {
 		a.seen = make(map[entropy.AssignmentID]time.Time)

@@ -36,7 +36,7 @@ const (
 	mailPage = 4 << 20
 	// mailPiece is how many events are read at once to rebuild the index.
 	mailPiece = 256
-	// mailJump is how many message numbers a restore skips for each job number.
+	// mailJump is the factor that converts Config.NumberJump to the highest message number that a restore skips; see mailFloor.
 	mailJump = 1000
 )
 

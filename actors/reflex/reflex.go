@@ -38,7 +38,7 @@ type Config struct {
 }
 
 const (
-	// Name names the rule engine's ledger cursor and its principal.
+	// Name is the name of the rule engine's ledger cursor and of its principal.
 	Name = "rules"
 
 	replayWindow   = 28 * 24 * time.Hour // how far back findings and actions are replayed after a restart

@@ -45,7 +45,8 @@ type Config struct {
 	// Recall asks a worker to return the grants that it has not started, and must not block.
 	// Without it, no job is granted.
 	Recall func(entropy.WorkerID)
-	// Brakes returns the brakes, which must reflect every commit so far. It must not block. Nil means none.
+	// Brakes returns the current brakes, which keep jobs off workers where such jobs keep failing. The result must
+	// reflect every commit so far. The function must not block. If it is nil, there are no brakes.
 	Brakes func() *brake.Set
 }
 

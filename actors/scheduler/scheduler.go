@@ -29,7 +29,7 @@ type Actor struct {
 	cfg     Config
 	plan    *planner.Planner
 	claims  map[uint64]*claim
-	waiting []*claim            // in order of arrival; they have room and no offer pending
+	waiting []*claim            // claims that want more jobs and have no offer pending, in order of arrival
 	joint   map[uint64][]uint64 // for each offer to a multi-node job, the claims that it serves
 	last    uint64
 	noClaim uint64 // placeholder claim number for offers to earmarked jobs

@@ -50,7 +50,7 @@ func (a *Actor) ready() (ready []planner.Ready, claims map[entropy.WorkerID]*cla
 	return ready, claims
 }
 
-// onAnswers hands the answer to one offer to each claim that it was for.
+// onAnswers passes a job's answer to every claim that its offer covered.
 func (a *Actor) onAnswers(c *es.Context, m *Answer) {
 	numbers, several := a.joint[m.Claim]
 	if !several {

@@ -239,7 +239,7 @@ func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.D
 		case err == nil && v.(*entropy.ItemResult).Error == nil: // check every duplicate of the reply too
 			acked := a.w.check.Assignment(item.JobID, item.AssignmentID)
 			a.w.check.Promised("the ACK of "+string(item.AssignmentID), acked != nil && acked.Lead().Acked)
-			// Ignore a reply that another has overtaken.
+			// Ignore this reply if a duplicate of it was handled first.
 			if slices.Contains(a.claimed, item.AssignmentID) || a.w.mutant(StartTwice) {
 				a.wk.start(item, first+a.trusted())
 			}

@@ -6,7 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// kindOf names a request.
+// kindOf returns the name of a request's type.
 func kindOf(body any) string {
 	switch body.(type) {
 	case *entropy.Registration:

@@ -220,7 +220,7 @@ func (w *world) rumor(wk *worker, d time.Duration) {
 // stepClock sets the wall clock of the control plane's host.
 func (w *world) stepClock(by time.Duration) {
 	if by.Abs() < 10*time.Second {
-		by = 10 * time.Second // less would be an adjustment
+		by = 10 * time.Second // a smaller change would count as an adjustment, not a step
 	}
 	w.offset += by
 	w.steppedAt = w.now

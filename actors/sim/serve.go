@@ -31,8 +31,7 @@ type call struct {
 	by   time.Duration // when the reply is due
 }
 
-// receive serves a request. Reply may be called at any later time; the first call
-// counts for LIV-4.
+// receive serves a request. The reply function may be called at any later time; its first call counts as the answer for LIV-4.
 func (c *control) receive(from *session, body any, reply func(any, error)) {
 	open := &call{what: kindOf(body), by: c.w.now}
 	if m, ok := body.(*entropy.ClaimRequest); ok {

@@ -84,7 +84,7 @@ func (s *session) append(events []entropy.WorkerEvent, done func(error)) {
 
 func (s *session) mark(event, reason string) {
 	if s.busy {
-		return // it will be noticed again
+		return // the cause of this change will be detected again
 	}
 	s.exclusively(func(release func()) {
 		s.append(s.worker.Mark(event, reason, entropy.Operation{}, s.c.now()), func(error) { release() })

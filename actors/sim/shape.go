@@ -44,7 +44,7 @@ type shape struct {
 	several, saving, stranded float64 // fraction of multi-node jobs; fractions of those that checkpoint, or lose a member at the start
 }
 
-// drawing draws a shape.
+// drawing is a random source with helper methods for generating a shape.
 type drawing struct{ *rand.Rand }
 
 // some returns, with probability p, a random fraction in [0, most). Otherwise it returns 0.

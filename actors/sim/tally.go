@@ -78,7 +78,7 @@ type Tally map[Hard]int
 // Add adds the counts of o to t.
 func (t Tally) Add(o Tally) { tally.Counts[Hard](t).Add(tally.Counts[Hard](o)) }
 
-// Rare lists the hard states that were reached fewer than least times.
+// Rare lists the hard states that were reached fewer than the given number of times.
 func (t Tally) Rare(least int) []Hard { return tally.Counts[Hard](t).Rare(HardStates, least) }
 
 // String lists the counts, one a line, the rarest first.

@@ -19,7 +19,8 @@ import (
 // inTree reports whether an assignment is for an actor or for a descendant of an actor.
 func inTree(a *entropy.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
 
-// actorsWithout returns the actors on an executor that were not given these URLs.
+// actorsWithout returns the assignments of the actor jobs on ex that have not been given servers, the control plane's
+// current URLs.
 func (s *slots) actorsWithout(servers string, ex executor) (ids []entropy.AssignmentID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,12 +77,13 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 	return nil
 }
 
-// withPair adds the addresses of a pair of control planes to a single URL, for pairs of an earlier release, which
-// send no [entropy.HeaderPlanes]. It requires TLS, which proves that an address belongs to this cluster.
+// withPair appends the addresses of a failover pair of control planes to servers, if that is a single URL. This is
+// needed for earlier releases, which send no [entropy.HeaderPlanes]. The URL must use TLS, which proves that an address
+// belongs to this cluster.
 func withPair(servers string, addresses []string) string {
 	host, secure := strings.CutPrefix(servers, "https://")
 	for _, address := range addresses {
-		at, _ := netip.ParseAddrPort(address) // it may have a host name
+		at, _ := netip.ParseAddrPort(address) // ignore the error, because the address may contain a host name
 		needsZone := at.Addr().Is6() && at.Addr().IsLinkLocalUnicast()
 		if secure && address != host && !needsZone && !strings.Contains(host, ",") {
 			servers += ",https://" + address

@@ -33,7 +33,8 @@ type Baseline struct {
 // rescaleAt is the weight at which everything is scaled back to 1.
 const rescaleAt = 1 << 20
 
-// weight returns the weight of n observations at a time, and rescales before weights grow large.
+// weight returns the forward-decay weight for n observations made at the given time. It rescales the stored weights
+// before they grow too large.
 func (b *Baseline) weight(at time.Time, n float64) float64 {
 	w, scale := b.decay.Next(at, n)
 	if scale != 1 {
@@ -85,8 +86,8 @@ func (b *Baseline) Weight() float64 {
 // Median returns the median duration.
 func (b *Baseline) Median() time.Duration { return b.all.Within(0.5) }
 
-// Counts writes the weights by bucket into into, the newest observation
-// weighing 1, and returns it.
+// Counts fills the given slice with the weight of each bucket and returns it. Weights are scaled so that the newest
+// observation weighs 1.
 func (b *Baseline) Counts(into []float64) []float64 {
 	b.all.Dense(into)
 	if b.current > 0 {
@@ -142,7 +143,8 @@ func (b *Baseline) Knows(hour int, ofWeek bool, n float64) bool {
 	return seen/b.current >= min(Young, n/2)
 }
 
-// mix replaces q by (c + prior q) / (n + prior) of the histograms together.
+// mix replaces each q[i] with (c + prior*q[i]) / (n + prior), where c is the histograms' combined weight in bucket i
+// and n is their total weight.
 func (b *Baseline) mix(q []float64, prior float64, from ...*sketch.Histogram) {
 	if b.current == 0 {
 		return
@@ -166,7 +168,8 @@ func (b *Baseline) mix(q []float64, prior float64, from ...*sketch.Histogram) {
 	}
 }
 
-// Probability returns P(bucket) over all hours, shrunk to the parent's p.
+// Probability returns P(bucket) over all hours. The estimate is shrunk toward p, the bucket's probability in the parent
+// distribution.
 func (b *Baseline) Probability(bucket int, p float64) float64 {
 	if b.current == 0 {
 		return p
@@ -183,6 +186,6 @@ func (b *Baseline) Start(hour int) float64 {
 	return (b.starts.Weight(hour)/b.current + 1.0/Hours) / (b.starts.Total()/b.current + 1)
 }
 
-// Starts writes the weights by hour of the week into into, which has room for
-// Hours, and returns it.
+// Starts fills the given slice with the weight of the events that started in each hour of the week, and returns it. The
+// slice must have room for Hours values.
 func (b *Baseline) Starts(into []float64) []float64 { return b.starts.Dense(into) }

@@ -11,8 +11,7 @@ import (
 
 var monday = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
 
-// proves E-2: hours of the week are the wall's: a change to summer time moves
-// nothing but the hour that is left out.
+// proves E-2: hours of the week follow local time, so a change to daylight saving time affects only the skipped hour.
 func TestHourOfWeek(t *testing.T) {
 	if HourOfWeek(monday) != 0 || HourOfWeek(monday.Add(-time.Minute)) != 167 || HourOfWeek(monday.Add(25*time.Hour)) != 25 {
 		t.Error("the week does not begin on Monday")
@@ -28,8 +27,8 @@ func TestHourOfWeek(t *testing.T) {
 	}
 }
 
-// proves E-3: an observation counts half once a half-life has passed and enough others have
-// arrived, whatever was rescaled meanwhile.
+// proves E-3: an observation counts half once a half-life has passed and enough others have arrived, even if the
+// weights were rescaled meanwhile.
 func TestForwardDecay(t *testing.T) {
 	var busy, weekly Baseline
 	for i := range 60 { // 60 half-lives: several rescalings
@@ -46,8 +45,8 @@ func TestForwardDecay(t *testing.T) {
 	}
 }
 
-// proves E-3: a young series says what its kind says; a mature one what it has
-// seen itself; both sum to one.
+// proves E-3: a series with little data follows its kind's distribution, and one with much data follows its own. Both
+// distributions sum to one.
 func TestShrinkage(t *testing.T) {
 	var young, mature, kind Baseline
 	for range 1000 {
@@ -73,7 +72,7 @@ func TestShrinkage(t *testing.T) {
 	}
 }
 
-// proves E-3: an hour that differs is told from the others.
+// proves E-3: an hour whose durations differ from those of the other hours gets its own distribution.
 func TestHoursAreTold(t *testing.T) {
 	var b Baseline
 	for i := range 28 * 24 * 10 {
@@ -101,8 +100,8 @@ func TestHoursAreTold(t *testing.T) {
 	}
 }
 
-// proves E-4: the expectation of log-normal gaps has their quantiles, and is
-// not given when one in fifty is the last.
+// proves E-4: the Expectation for log-normal gaps has the right quantiles. There is no Expectation if one gap in fifty
+// never ends.
 func TestGaps(t *testing.T) {
 	r := stat.NewRand(1)
 	var g, ends Gaps
@@ -144,7 +143,7 @@ func TestGaps(t *testing.T) {
 	}
 }
 
-// proves E-3: the past is the last 28 windows, its summary their median.
+// proves E-3: a Past keeps the last 28 windows and summarizes them by their median.
 func TestPast(t *testing.T) {
 	var p Past
 	for i := range 100 {

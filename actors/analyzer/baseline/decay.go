@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// HalfCount is the least number of later observations after which an observation counts
-// half. By the clock alone, a weekly series would never be worth more than two observations.
+// HalfCount is the minimum number of later observations needed for an observation to lose half its weight. With decay
+// by time alone, the total weight of a weekly series would never exceed that of two observations.
 const HalfCount = 64
 
 // Decay weighs observations by forward decay (Cormode et al., ICDE 2009). The weight doubles
@@ -18,8 +18,8 @@ type Decay struct {
 	weight   float64   // weight of the newest observation
 }
 
-// Next returns the weight of n observations at a time. Before adding them, the caller
-// multiplies all earlier weights by scale, which is 1 unless the weights have grown too large.
+// Next returns the weight of n observations made at the given time. Before adding them, the caller multiplies all
+// earlier weights by scale, which is 1 unless the weights have grown too large.
 func (d *Decay) Next(at time.Time, n float64) (weight, scale float64) {
 	if d.weight == 0 {
 		d.origin, d.weight = at, 1

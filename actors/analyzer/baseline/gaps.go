@@ -125,8 +125,8 @@ func (g *Gaps) Unended() float64 { return max(0, g.started-g.ended) }
 // Restore caps the count of gaps that never ended at unended.
 func (g *Gaps) Restore(unended float64) { g.started = min(g.started, g.ended+unended) }
 
-// Scheduled returns the expectation of an event that recurs with the gaps g. If they are
-// regular, every period without it is one more failure in a streak.
+// Scheduled returns a copy of e for a recurring event whose gaps are g. If the gaps are regular, the event is treated
+// as periodic, and each period that passes without it counts as one more missed run.
 func (e Expectation) Scheduled(g *Gaps) Expectation {
 	e.periodic = g.Regular()
 	return e

@@ -20,8 +20,7 @@ func sample(r *stat.Rand, n int, median, sigma float64) []float64 {
 	return counts
 }
 
-// expectation returns what n observations say, with one spread over all
-// buckets.
+// expectation converts bucket counts to probabilities, smoothed with one pseudo-observation spread over all buckets.
 func expectation(counts []float64) []float64 {
 	n := sum(counts)
 	q := make([]float64, len(counts))
@@ -31,7 +30,7 @@ func expectation(counts []float64) []float64 {
 	return q
 }
 
-// past returns the memory of windows like those to come.
+// past returns a full history of normal windows, each with n observations.
 func past(r *stat.Rand, q []float64, base float64, n int) *baseline.Past {
 	p := new(baseline.Past)
 	for range baseline.Remembered {
@@ -59,7 +58,7 @@ func TestSizeAndPower(t *testing.T) {
 		r, found := stat.NewRand(7), 0
 		for rep := range reps {
 			if rep%20 != 0 {
-				continue // a baseline of its own for every twenty windows
+				continue // each baseline is used for twenty windows
 			}
 			base := sample(r, 28*n, 1000, 0.5)
 			q := expectation(base)
@@ -78,8 +77,7 @@ func TestSizeAndPower(t *testing.T) {
 	}
 }
 
-// proves E-4: significant is not enough: a change of one part in a hundred is
-// not material, however many observations show it.
+// proves E-4: a 1% change is not material, even if there are enough observations to make it statistically significant.
 func TestTrivialIsNotMaterial(t *testing.T) {
 	r := stat.NewRand(3)
 	q := expectation(sample(r, 2_000_000, 1000, 0.5))
@@ -89,9 +87,8 @@ func TestTrivialIsNotMaterial(t *testing.T) {
 	}
 }
 
-// proves E-4: the limit is what Benjamini and Hochberg's procedure on all
-// p-values of the day gives, to a factor of two, and never above the plain
-// bound.
+// proves E-4: Limit is within a factor of two of the exact Benjamini-Hochberg threshold for the day's p-values, and
+// never exceeds the limit on the number of false alarms.
 func TestDiscoveryAgainstSort(t *testing.T) {
 	r, at := stat.NewRand(5), time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 	d := NewDiscovery(DiscoveryConfig{FalseAlarms: 1e9})
@@ -120,7 +117,7 @@ func TestDiscoveryAgainstSort(t *testing.T) {
 	if d.Tests() != 5000 || limit > 2*exact || limit < exact/2.001 && limit < 1.0/4096 {
 		t.Errorf("limit %v of %d tests, exactly %v", limit, d.Tests(), exact)
 	}
-	for i := range 5 { // two days later only what is new counts
+	for i := range 5 { // two days later, the earlier tests no longer count
 		d.Note(at.Add(48*time.Hour+time.Duration(i)*time.Minute), 0.5)
 	}
 	if d.Tests() != 5 {

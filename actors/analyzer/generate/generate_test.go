@@ -10,8 +10,8 @@ import (
 
 func collect(c Config) []Event { return slices.Collect(c.Events()) }
 
-// proves E-7: the same configuration gives the same bytes, another seed other
-// ones, in order of time.
+// proves E-7: the same configuration produces the same bytes, a different seed produces different ones, and events are
+// in time order.
 func TestSameSeedSameStream(t *testing.T) {
 	c := Config{Seed: 3, Days: 3, Entities: 4, Overlays: []Overlay{{Kind: Incident, Entity: 1, From: time.Hour, For: 6 * time.Hour}}}
 	bytes := func(c Config) string {
@@ -35,8 +35,7 @@ func TestSameSeedSameStream(t *testing.T) {
 	}
 }
 
-// proves E-7: an overlay changes what it names and nothing else, and labels
-// what it touched.
+// proves E-7: an overlay changes only the events that it selects, and labels each event that it changes.
 func TestOverlaysTouchOnlyTheirs(t *testing.T) {
 	quiet := Config{Seed: 5, Days: 6, Entities: 3}
 	for _, kind := range Kinds {
@@ -71,8 +70,7 @@ func byCase(all []Event) map[string][]Event {
 	return m
 }
 
-// proves E-7: a drift of factor two doubles the median, and what is missing is
-// the share that was asked for.
+// proves E-7: a Drift overlay with factor 2 doubles the median, and a Missing overlay affects the requested fraction of cases.
 func TestOverlaysDoWhatTheySay(t *testing.T) {
 	c := Config{Seed: 6, Days: 20, Entities: 1, Flat: true, Overlays: []Overlay{
 		{Kind: Drift, Entity: -1, Step: "process", From: 10 * 24 * time.Hour, For: 10 * 24 * time.Hour},
@@ -104,7 +102,7 @@ func TestOverlaysDoWhatTheySay(t *testing.T) {
 	}
 }
 
-// proves E-7: what cannot be made is refused.
+// proves E-7: invalid overlays are rejected.
 func TestValidate(t *testing.T) {
 	good := Overlay{Kind: Drift, Entity: -1, For: time.Hour}
 	if err := good.Validate(); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// small returns a graph of three steps, given in another order than its own.
+// small returns a graph of three steps, built from unsorted input.
 func small() *Graph {
 	nodes := []Node{{Role: End, Step: "(end)", Count: 10, Share: 1}, {Role: Step, Step: "ship", Count: 9, Share: 0.3},
 		{Role: Step, Step: "pick", Count: 11, Share: 0.37, Entropy: 0.44, Median: new(1500.0)}, {Role: Start, Step: "(start)", Count: 10, Share: 1}}
@@ -30,8 +30,8 @@ func small() *Graph {
 	return g
 }
 
-// proves E-8: nodes and edges have one order, whatever order they came in, and
-// the drawing says what is known of each.
+// proves E-8: nodes and edges are sorted the same way for any input order, and the rendered graph shows the known
+// statistics of each.
 func TestDOT(t *testing.T) {
 	want := `digraph "order" {
 	rankdir=LR;
@@ -54,7 +54,7 @@ func TestDOT(t *testing.T) {
 	}
 }
 
-// hostile are names that would say something else if they were not escaped.
+// hostile holds step names that would be interpreted as markup if they were not escaped.
 var hostile = []string{"a\"; n0 -> n0 [label=\"", `back\slash\`, "<script>&amp;]]></data>", "new\nline", "bell\a\x00\x1b[31m", "not\xffutf8", "\u202eright to left", "", "雪 \\N \\G", "\ufffe"}
 
 // hostileGraph has a step of each hostile name, in a chain.
@@ -70,9 +70,8 @@ func hostileGraph() *Graph {
 	return Normalize("kind\"<&\x01", nodes, edges)
 }
 
-// proves E-8: whatever steps are called, the DOT that is made has as many
-// statements as the graph has nodes and edges: no name breaks out of its
-// quotes. Where Graphviz is there, it reads them and has the names again.
+// proves E-8: no step name can break out of its quotes, so the DOT output has one statement per node and edge. If
+// Graphviz is installed, it parses the output and recovers the names.
 func TestHostileNamesInDOT(t *testing.T) {
 	g := hostileGraph()
 	dot := DOT(g)
@@ -100,7 +99,7 @@ func TestHostileNamesInDOT(t *testing.T) {
 	})
 }
 
-// closing returns where a string of DOT ends.
+// closing returns the position at which a quoted DOT string ends.
 func closing(s string) int {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
@@ -113,8 +112,8 @@ func closing(s string) int {
 	return -1
 }
 
-// proves E-8: GraphML is well-formed, declares every key it uses for what it
-// uses it for, names only nodes that are there, and gives back every name.
+// proves E-8: the GraphML output is well-formed, declares each key for the right element type, refers only to existing
+// nodes, and preserves every name.
 func TestGraphML(t *testing.T) {
 	for _, g := range []*Graph{small(), hostileGraph(), Normalize("empty", nil, nil)} {
 		text, err := GraphML(g)
@@ -174,8 +173,8 @@ func wellFormed(t *testing.T, text []byte) {
 	}
 }
 
-// proves E-8: a bound keeps what is most frequent and both ends, draws nothing
-// to nodes that are not there, and says what it left out.
+// proves E-8: Bound keeps the start, the end and the most frequent nodes and edges. It leaves no edge to a removed
+// node, and counts what it removed.
 func TestBound(t *testing.T) {
 	nodes := []Node{{Role: Start, Step: "(start)", Count: 1}, {Role: End, Step: "(end)", Count: 1}}
 	var edges []IndexedEdge

@@ -17,7 +17,7 @@ import (
 // deviation that was not recorded.
 type book struct {
 	all   []*entropy.Deviation           // in ledger order
-	about map[*entropy.Deviation]subject // of those that have a tenant
+	about map[*entropy.Deviation]subject // subjects of the deviations that have a tenant
 	final map[string]string              // the last explanation of an ended streak, by ID
 	mutes []entropy.EntropyMute
 	today today

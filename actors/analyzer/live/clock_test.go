@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// proves E-4: a connector that comes back after a day, without what happened meanwhile,
-// makes nothing late: neither what was under way then nor what begins now.
+// proves E-4: a connector that returns after a day, without delivering that day's events, makes no case late, whether
+// the case was open at the outage or begins afterward.
 func TestAConnectorThatComesBack(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -23,8 +23,8 @@ func TestAConnectorThatComesBack(t *testing.T) {
 	all = slices.DeleteFunc(all, func(e entropy.Event) bool { return e.TS.After(from) && e.TS.Before(to) })
 	r.play(all, day0.Add(96*time.Hour))
 	found := r.deviations("")
-	// Of forty orders that were under way when it died and forty when it came back, what
-	// was due at that very moment may be late.
+	// Forty orders were open when the connector died, and forty when it returned. Only steps that were due at that very
+	// moment may be late.
 	if len(found) > n/5 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
@@ -42,7 +42,7 @@ func TestAConnectorThatComesBack(t *testing.T) {
 	}
 }
 
-// proves E-4: the same when the past is imported, with a hole in it.
+// proves E-4: a gap in imported history makes no case late.
 func TestAHoleInThePast(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -57,8 +57,8 @@ func TestAHoleInThePast(t *testing.T) {
 	}
 }
 
-// proves E-4, L-3: a control plane that was down for hours makes nothing late, of what
-// it could not hear and of what it could not do.
+// proves E-4, L-3: after hours of control plane downtime, neither the events that it could not receive nor the work
+// that it could not do is reported late.
 func TestTheControlPlaneWasDown(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -78,8 +78,8 @@ func TestTheControlPlaneWasDown(t *testing.T) {
 	}
 }
 
-// proves E-4: what one system begins and another goes on with is late by the time of
-// the other: when that one is dead, the orders of the living one are not late.
+// proves E-4: if one source starts a case and another continues it, the second source's clock sets the deadline. While
+// that source is down, the first source's orders are not late.
 func TestTwoSystemsOfOneCase(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -87,14 +87,14 @@ func TestTwoSystemsOfOneCase(t *testing.T) {
 	all := orders("shop", n, day0, 60*time.Hour, stat.NewRand(1))
 	end := day0.Add(48 * time.Hour)
 	for i := range all {
-		if all[i].Tags["step"] == "sent" { // the carrier says so
+		if all[i].Tags["step"] == "sent" { // the carrier is the source of this step
 			all[i].Source.System = "carrier"
 		}
 	}
 	all = slices.DeleteFunc(all, func(e entropy.Event) bool { return e.Source.System == "carrier" && e.TS.After(end) })
 	r.play(all, day0.Add(60*time.Hour))
-	// Its pauses are normally as long as from one burst of orders to the next: one burst
-	// is late, missing and surely so, before it is known to be silent. The other 71 are not.
+	// The source normally pauses between bursts of orders, so one burst is reported (late, missing, certain) before its
+	// silence is detected. The other 71 bursts are not reported.
 	if found := r.deviations(""); len(found) > 3*n {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
@@ -109,7 +109,7 @@ func TestTwoSystemsOfOneCase(t *testing.T) {
 	}
 }
 
-// proves E-4: a host whose clock is ahead makes the others' steps no later.
+// proves E-4: a host whose clock is ahead does not make the steps of other hosts late.
 func TestAClockThatIsAhead(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -137,8 +137,8 @@ func TestAClockThatIsAhead(t *testing.T) {
 	}
 }
 
-// proves E-2 of the fabric itself: through its own events, a worker whose failures
-// become surprising is found, and the others are not.
+// proves E-2 of the fabric itself: Entropy's own events reveal a worker with an unusual failure rate, and the other
+// workers are not reported.
 func TestAWorkerOfTheFabricBreaks(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())

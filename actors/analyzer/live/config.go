@@ -37,7 +37,7 @@ const (
 // Config configures a [Watcher]. Ledger is required.
 type Config struct {
 	Ledger Ledger
-	// Archive adds its history to the ledger's; nil means that there is none.
+	// Archive supplies history in addition to the ledger's. It may be nil.
 	Archive  Archive
 	Analyzer analyzer.Config
 	// Memory is the approximate limit on learned state, in bytes. It determines Analyzer.Series, Analyzer.Cases and

@@ -246,13 +246,15 @@ func (e *engine) marks(now time.Time) {
 	e.expire(e.mark)
 }
 
-// longestPass limits the span of ticks processed between two rows.
+// longestPass limits how much elapsed time engine.marks catches up on in one call. If two ledger rows are further
+// apart, the clock ticks before this final period are skipped.
 const longestPass = 7 * 24 * time.Hour
 
 // tick advances the wall clock while there are no new rows.
 func (e *engine) tick(now time.Time) { e.marks(now) }
 
-// restarted records that the analyzer was down between the previous row, received at before, and the newest.
+// restarted records that the analyzer was down between the previous ledger row and the newest one. The argument is the
+// time at which the previous row was received.
 func (e *engine) restarted(before time.Time) {
 	e.mark = e.received.Truncate(Grid)
 	e.observeOverdue(e.received) // so that their deadlines are postponed too

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// orders makes cases of three steps: every ten minutes one of each of n entities.
+// orders generates three-step cases. Each of n entities starts one every ten minutes.
 func orders(system string, n int, from time.Time, span time.Duration, r *stat.Rand) (all []entropy.Event) {
 	for at := from; at.Before(from.Add(span)); at = at.Add(10 * time.Minute) {
 		for i := range n {
@@ -37,8 +37,7 @@ func sortByTime(all []entropy.Event) {
 	slices.SortStableFunc(all, func(a, b entropy.Event) int { return cmp.Or(a.TS.Compare(b.TS), cmp.Compare(a.ID, b.ID)) })
 }
 
-// play records events as they happen, half a second late, with a tick of the wall's
-// clock every ten seconds.
+// play records each event half a second after its timestamp, and ticks the wall clock every ten seconds.
 func (r *rig) play(events []entropy.Event, until time.Time) {
 	r.t.Helper()
 	if len(events) == 0 {
@@ -53,8 +52,8 @@ func (r *rig) play(events []entropy.Event, until time.Time) {
 	}
 }
 
-// proves E-4, E-7: a day of perfectly regular events stays silent, after days of the
-// same, and so does the night after it.
+// proves E-4, E-7: after days of perfectly regular events, another such day raises no alarm, and neither does the
+// following night.
 func TestARegularDayIsSilent(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -67,8 +66,8 @@ func TestARegularDayIsSilent(t *testing.T) {
 	}
 }
 
-// proves E-4: a step that vanishes is found within its expected gap, while nothing
-// else arrives at all, and is known to have come when it comes.
+// proves E-4: a missing step is detected within its expected gap even if no other event arrives, and the deviation ends
+// when the step arrives.
 func TestAStepThatVanishes(t *testing.T) {
 	r := newRig(t, settings())
 	events := orders("shop", 1, day0, 2*24*time.Hour, stat.NewRand(1))
@@ -92,14 +91,14 @@ func TestAStepThatVanishes(t *testing.T) {
 	}
 }
 
-// proves E-4: what became late and missing between two looks at the clock is said in
-// that order, and is missing.
+// proves E-4: a step that becomes both late and missing between two clock ticks is reported in that order, and ends up
+// listed as missing.
 func TestLateThenMissing(t *testing.T) {
 	r := newRig(t, settings())
 	events := orders("shop", 1, day0, 2*24*time.Hour, stat.NewRand(1))
 	packed := events[len(events)-2].TS
 	r.play(events[:len(events)-1], packed.Add(time.Second))
-	r.tick(packed.Add(14 * time.Minute)) // one look
+	r.tick(packed.Add(14 * time.Minute)) // a single tick
 	var open []entropy.Deviation
 	channels := map[string]bool{}
 	for _, d := range r.deviations("") {
@@ -113,8 +112,8 @@ func TestLateThenMissing(t *testing.T) {
 	}
 }
 
-// proves E-4: a connector that dies makes nothing late: its source is said to be
-// silent, once, and what others state is judged as before.
+// proves E-4: a dead connector makes no case late. Its source is reported silent once, and events from other sources
+// are evaluated as before.
 func TestADeadConnector(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -124,7 +123,7 @@ func TestADeadConnector(t *testing.T) {
 	alive := orders("alive", 5, day0, days*24*time.Hour+6*time.Hour, stat.NewRand(2))
 	end := day0.Add(days * 24 * time.Hour).Add(-30 * time.Second) // in the middle of n orders
 	dead = slices.DeleteFunc(dead, func(e entropy.Event) bool { return e.TS.After(end) })
-	gone := alive[len(alive)-1] // of the others one step does not come either
+	gone := alive[len(alive)-1] // one step from the live source is missing too
 	alive = slices.DeleteFunc(alive, func(e entropy.Event) bool { return e.ID == gone.ID })
 	all := append(dead, alive...)
 	sortByTime(all)
@@ -144,7 +143,7 @@ func TestADeadConnector(t *testing.T) {
 			t.Errorf("silent is %s", e.EntityID)
 		}
 	}
-	for i := range 3 { // a restart is no reason to say it again
+	for i := range 3 { // a restart must not repeat the report
 		r.restart(end.Add(time.Duration(7+i) * time.Hour))
 		r.tick(end.Add(time.Duration(7+i)*time.Hour + 50*time.Minute))
 	}
@@ -162,8 +161,8 @@ func TestADeadConnector(t *testing.T) {
 	}
 }
 
-// proves E-4: a source that rests every night, and over the week-end, is not silent,
-// and is when it does not begin in the morning.
+// proves E-4: a source that is idle every night and weekend is not reported silent then, but is reported if it is idle
+// during working hours.
 func TestASourceThatRests(t *testing.T) {
 	s := &source{system: "office"}
 	at := day0
@@ -189,8 +188,7 @@ func TestASourceThatRests(t *testing.T) {
 	}
 }
 
-// proves E-3: files of the past that are imported one after the other, each from the
-// beginning again, make nothing late.
+// proves E-3: importing several files of history in turn, each starting from the same early date, makes no case late.
 func TestFilesOneAfterTheOther(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -215,8 +213,8 @@ func TestFilesOneAfterTheOther(t *testing.T) {
 	}
 }
 
-// history records a life with faults in a ledger, in which the engine is killed now
-// and then and ticks come at any time.
+// history fills a ledger with three days of events, some of them late or missing. Meanwhile it kills the engine and
+// ticks the clock at random times.
 func history(t *testing.T, seed uint64) *rig {
 	r, rand := newRig(t, settings()), stat.NewRand(seed)
 	events := orders("shop", 8, day0, 3*24*time.Hour, rand)
@@ -229,7 +227,7 @@ func history(t *testing.T, seed uint64) *rig {
 		case x < 0.002:
 			continue // it never happens
 		case x < 0.004:
-			e.TS = e.TS.Add(time.Duration(rand.Float64() * float64(20*time.Minute))) // or late
+			e.TS = e.TS.Add(time.Duration(rand.Float64() * float64(20*time.Minute))) // the event is late
 		}
 		if received := e.TS.Add(time.Duration(rand.Float64() * float64(3*time.Second))); received.After(now) {
 			now = received
@@ -238,7 +236,7 @@ func history(t *testing.T, seed uint64) *rig {
 		switch x := rand.Float64(); {
 		case x < 0.0003:
 			page, _ := r.ledger.Events(t.Context(), entropy.LedgerFilter{After: r.engine.row, Limit: 1 + rand.IntN(5)})
-			for i := range page.Entries { // killed between what it found and what it recorded
+			for i := range page.Entries { // the engine is killed before it records its findings
 				r.engine.takeRow(&page.Entries[i])
 			}
 			now = now.Add(time.Duration(rand.Float64() * float64(10*time.Minute)))
@@ -257,9 +255,8 @@ func history(t *testing.T, seed uint64) *rig {
 	return r
 }
 
-// proves E-5, P-1: whenever the analyzer is killed and whenever it looks at the clock,
-// who reads the ledger from the beginning finds what is in it, nothing more and nothing
-// else, and has learned the same.
+// proves E-5, P-1: regardless of when the analyzer is killed and when its clock ticks, a replay of the whole ledger
+// yields exactly the recorded findings and the same learned state.
 func TestReplayFindsTheSame(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	for seed := range testenv.Count[uint64](1, 3) {
@@ -300,7 +297,7 @@ func keep(t *testing.T, into map[string]string, events []entropy.Event) {
 	}
 }
 
-// less returns a few of what a has and b has not.
+// less returns up to five of the values in a whose keys are missing from b, sorted.
 func less(a, b map[string]string) (keys []string) {
 	for id, key := range a {
 		if _, ok := b[id]; !ok && len(keys) < 5 {
@@ -311,8 +308,8 @@ func less(a, b map[string]string) (keys []string) {
 	return keys
 }
 
-// proves E-1, E-7: events of years in the future, out of order, twice, without an
-// entity, and of the analyzer's own words from outside teach nothing and find nothing.
+// proves E-1, E-7: bad events are not learned and cause no findings. These are events dated years ahead, out of order,
+// duplicated or without an entity, and external events that imitate the analyzer's own.
 func TestRubbish(t *testing.T) {
 	clean, dirty := newRig(t, settings()), newRig(t, settings())
 	serial = 0
@@ -348,8 +345,7 @@ func TestRubbish(t *testing.T) {
 	}
 }
 
-// proves E-8: what a person calls the new normal ends the deviation, by a row of the
-// ledger, so that a replay ends it too
+// proves E-8: accepting a deviation as the new normal ends it. The request is a ledger row, so a replay ends the deviation too.
 func TestTheNewNormal(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
-// episodeKey names a lasting fault of a series, whenever it began.
+// episodeKey identifies a lasting fault of a series, regardless of its start time.
 type episodeKey struct{ entity, step, channel string }
 
 // episodes matches the detector's episodes with the alarms that an earlier engine recorded.
@@ -62,7 +62,8 @@ func (e *engine) opened(d *analyzer.Deviation) bool {
 	return claimed // a second finding of an open episode is an escalation
 }
 
-// closed notes the end of a finding, and gives it the date under which it was recorded.
+// closed records the end of a finding. If an earlier engine raised the alarm, closed sets x.From to the start time that
+// the ledger has for it.
 func (e *engine) closed(x *analyzer.Ended) {
 	key := episodeKey{x.Entity, x.Step, x.Channel}
 	if delete(e.episodes.found, key); e.replaying {

@@ -23,7 +23,7 @@ type Archive interface {
 	Problem() string
 }
 
-// past is the history that an engine learns before, and between, the rows of the ledger.
+// past holds the history entries that an engine learns during a rebuild, before or interleaved with the replayed ledger rows.
 type past struct {
 	local   []remembered // entries from this ledger, sorted by row
 	foreign []remembered // entries from ledgers that this one replaced, in their original order
@@ -55,7 +55,7 @@ func newPast(own, archived []recall.Entry) (p past) {
 	return p
 }
 
-// teach gives an engine the entries that precede a row of the ledger.
+// teach passes to e the history entries that precede the ledger row with the given number and receipt time.
 func (p *past) teach(e *engine, row uint64, received time.Time) {
 	for {
 		local := len(p.local) > 0 && p.local[0].Row < row
@@ -87,8 +87,8 @@ func (e *engine) recall(r remembered) {
 	e.recalling, e.fragment = false, false
 }
 
-// repeated reports whether an event was learned already from the history of a replaced ledger,
-// or the other way around.
+// repeated reports whether an event was already learned. An event can occur twice: in this ledger, and in the history
+// of a ledger that this one replaced.
 func (e *engine) repeated(id string) bool {
 	learned, ok := e.foreign[id]
 	if ok {
@@ -97,8 +97,8 @@ func (e *engine) repeated(id string) bool {
 	return learned
 }
 
-// rebuild returns an engine that has learned the history, and every row after start up to
-// through. It records nothing: these rows were judged when they were new.
+// rebuild returns an engine that has learned the history p and the ledger rows in the range (start, through]. It
+// records no findings, because these rows were evaluated when they were new.
 func (w *Watcher) rebuild(ctx context.Context, p past, start, through uint64) (*engine, error) {
 	e := newEngine(w.conf)
 	e.replaying, e.foreign = true, make(map[string]bool, len(p.foreign))
@@ -116,7 +116,7 @@ func (w *Watcher) rebuild(ctx context.Context, p past, start, through uint64) (*
 	return e, nil
 }
 
-// replay gives an engine the rows after start up to through.
+// replay passes the ledger rows in the range (start, through] to e.
 func (w *Watcher) replay(ctx context.Context, e *engine, p *past, start, through uint64) error {
 	var pages reader
 	defer pages.stop()
@@ -137,8 +137,7 @@ func (w *Watcher) replay(ctx context.Context, e *engine, p *past, start, through
 	return nil
 }
 
-// firstRecent returns the row after which the ledger is replayed in full: by [Config.Past] and
-// [Config.Rows].
+// firstRecent returns the row after which the ledger is replayed in full, as limited by [Config.Past] and [Config.Rows].
 func (w *Watcher) firstRecent(ctx context.Context, last uint64) (uint64, error) {
 	low, since := last-min(last, w.conf.Rows), w.conf.Now().Add(-w.conf.Past)
 	for high := last; low < high; {

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// summarized is a ledger with a history.
+// summarized is a fake ledger that also implements [Historian].
 type summarized struct {
 	*memory
 
@@ -134,7 +134,8 @@ func TestHistoryOutlastsRestarts(t *testing.T) {
 	}
 }
 
-// lateArchive answers when its channel is closed, with a replaced ledger's history.
+// lateArchive is a fake archive that is unavailable until its up channel is closed. It then returns the history of a
+// replaced ledger.
 type lateArchive struct {
 	entries []recall.Entry
 	up      chan struct{}

@@ -15,15 +15,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 )
 
-// memory is a ledger without a disk.
+// memory is an in-memory ledger.
 type memory struct {
 	mu      sync.Mutex
 	rows    []entropy.LedgerEntry
 	ids     map[string]bool
 	cursors map[string]uint64
 	changed chan struct{}
-	broken  error // what Record answers
-	refused int   // how often it did
+	broken  error // the error that Record returns
+	refused int   // number of times Record returned that error
 }
 
 func newMemory() *memory {
@@ -92,7 +92,7 @@ func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observ
 	return known, nil, nil
 }
 
-// put records an event from outside as received at a time.
+// put records external events with the given receipt time.
 func (m *memory) put(t *testing.T, at time.Time, events ...entropy.Event) {
 	t.Helper()
 	obs := make([]entropy.Observation, len(events))
@@ -134,7 +134,7 @@ var day0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 
 var serial int
 
-// step is an event of a step from a source.
+// step returns an event in which the source system reports a step of an entity.
 func step(system, entity, name, id string, at time.Time) entropy.Event {
 	serial++
 	return entropy.Event{ID: fmt.Sprintf("e%d", serial), TS: at, Type: "step.completed", EntityID: entity, CorrelationID: id,
@@ -156,7 +156,7 @@ func newRig(t *testing.T, c Config) *rig {
 	return r
 }
 
-// drain has the engine read what it has not, and records what it finds at a time.
+// drain passes the unread ledger rows to the engine, and records its findings with now as their receipt time.
 func (r *rig) drain(now time.Time) {
 	r.t.Helper()
 	for {
@@ -190,7 +190,7 @@ func (r *rig) record(now time.Time) {
 	}
 }
 
-// tick lets the wall's clock move on to now.
+// tick advances the wall clock to now.
 func (r *rig) tick(now time.Time) {
 	r.t.Helper()
 	r.drain(now)
@@ -198,7 +198,7 @@ func (r *rig) tick(now time.Time) {
 	r.drain(now)
 }
 
-// restart ends the engine, whatever it has not recorded with it, and starts another.
+// restart discards the engine, including its unrecorded findings, and starts a new one.
 func (r *rig) restart(now time.Time) {
 	r.t.Helper()
 	e, err := event(entropy.EntropyStarted, "system:analyzer", "started:"+now.String(), now, nil, struct{}{})
@@ -211,7 +211,7 @@ func (r *rig) restart(now time.Time) {
 	r.drain(now)
 }
 
-// deviations returns what was found, in a channel; "" means any.
+// deviations returns the deviations found in a channel, or in all channels if channel is "".
 func (r *rig) deviations(channel string) (all []entropy.Deviation) {
 	r.t.Helper()
 	r.drain(day0)
@@ -220,7 +220,7 @@ func (r *rig) deviations(channel string) (all []entropy.Deviation) {
 
 var errFull = errors.New("there is no room")
 
-// settings are small windows, so that tests are short.
+// settings returns a Config with small windows, to keep tests short.
 func settings() Config {
 	return Config{Analyzer: analyzer.Config{Series: 50_000, Cases: 50_000}}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// A fault of 40 runs or cases is an open alarm with the right numbers, also if it began in a mute, and ends on recovery.
+// A fault that lasts 40 runs or cases raises an alarm with the right counts, even if it began during a mute. The alarm
+// stays open until recovery.
 func TestLastingFaults(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	const healthy, faulty, period = 500, 40, 10 * time.Minute

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// marked is an analysis that a test feeds hour by hour, and marks between.
+// marked is an analysis that a test feeds hour by hour, muting or adopting series in between.
 type marked struct {
 	*Offline
 	t    *testing.T
@@ -24,7 +24,8 @@ func newMarked(t *testing.T) *marked {
 	return &marked{Offline: NewOffline(Config{}, day0.AddDate(1, 0, 0)), t: t}
 }
 
-// until calls f for each hour before a day. The source is heard of in each.
+// until calls f for each hour up to the start of the given day. It also emits an hourly event, so that the source is
+// never silent.
 func (m *marked) until(day int, f func(day, hour int)) {
 	for ; m.hour < 24*day; m.hour++ {
 		m.at = day0.Add(time.Duration(m.hour) * time.Hour)
@@ -47,8 +48,8 @@ func (m *marked) alarms() []entropy.Deviation {
 	return m.Alarms(entropy.DeviationFilter{Bounded: true})
 }
 
-// proves E-5: what is slow or absent during a mute is no alarm, not even after it. A fault that
-// outlasts the mute is one.
+// proves E-5: a run that is slow or missing during a mute raises no alarm, even after the mute ends. A fault that
+// outlasts the mute does.
 func TestFaultOutlastsAMute(t *testing.T) {
 	for _, tt := range []struct {
 		channel            string
@@ -77,7 +78,7 @@ func TestFaultOutlastsAMute(t *testing.T) {
 	}
 }
 
-// proves E-5: what somebody calls normal ends, and is no alarm when it happens again.
+// proves E-5: a deviation that a user accepts as normal ends, and raises no alarm when it recurs.
 func TestAdoptingTeaches(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	orders := func(odd ...string) func(*marked, int, int) {

@@ -38,7 +38,7 @@ func (b *book) mute(raw json.RawMessage) {
 	}
 }
 
-// today holds the mutes that may cover a part of one day: each event is checked against them.
+// today caches the mutes that may cover part of one day, so that each event is checked against only those.
 type today struct {
 	from  time.Time
 	mutes []entropy.EntropyMute

@@ -16,7 +16,7 @@ import (
 type Offline struct {
 	watcher *Watcher
 	now     time.Time
-	raised  *[]entropy.Deviation // see KeepRaised; nil: they are not kept
+	raised  *[]entropy.Deviation // list set by KeepRaised; if nil, raised deviations are not collected
 }
 
 // NewOffline returns an empty analysis that treats all events as received at now. It uses only the analyzer settings

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves E-5: an analysis offline finds what the fabric would; what is muted is kept and
-// not shown, and a mute that is older than what is learned again still holds.
+// proves E-5: an offline analysis finds the same deviations as the control plane. Muted deviations are kept but hidden,
+// and a mute that predates the replayed rows still applies.
 func TestOfflineAndMutes(t *testing.T) {
 	ctx := context.Background()
 	o := NewOffline(Config{}, day0.AddDate(1, 0, 0))

@@ -17,7 +17,7 @@ var plainFaults = []string{"fails", "slower", "slower between steps", "hangs", "
 
 const faultyRuns = 5
 
-// plain is the events of a job that runs on a schedule.
+// plain holds the events of a job that runs on a schedule.
 type plain struct {
 	events []entropy.Event
 	rand   *stat.Rand
@@ -29,8 +29,8 @@ func (s *plain) add(entity, name, id string, at time.Time, attrs map[string]any)
 	s.events = append(s.events, e)
 }
 
-// newPlain returns healthy runs and five more, which have a fault unless they are a control.
-// The first of the five is due at day0.
+// newPlain returns the given number of healthy runs, followed by five that have the fault, or five more healthy ones if
+// control is set. The first of the five is due at day0.
 func newPlain(fault string, control bool, every time.Duration, healthy int) *plain {
 	s := &plain{rand: stat.NewRand(17)}
 	for i := -healthy; i < faultyRuns; i++ {
@@ -47,7 +47,7 @@ func newPlain(fault string, control bool, every time.Duration, healthy int) *pla
 	return s
 }
 
-// run adds one run: the bad-th with the fault, or a healthy one for 0.
+// run adds one run. The bad argument is its position among the faulty runs, starting at 1, or 0 for a healthy run.
 func (s *plain) run(fault string, bad int, id string, at time.Time, usual time.Duration) {
 	took := func(factor float64) time.Duration {
 		return time.Duration(factor * float64(usual) * math.Exp(0.15*s.rand.Normal()))

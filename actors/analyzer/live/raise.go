@@ -13,8 +13,8 @@ import (
 type subject struct {
 	tenant string
 	job    string // the number and name of a stuck job
-	// series is set for an alarm of the peer comparison. The alarm also belongs to the step "attempt" of this
-	// entity: its worker, or all jobs of its job's name.
+	// series is the entity whose "attempt" step the alarm also belongs to: the worker, or the group of jobs with the
+	// same name. It is set only for alarms of the peer comparison.
 	series string
 }
 
@@ -63,7 +63,7 @@ func (b *book) seriesOf(entity, step string) (string, string) {
 func (w *Watcher) Muted(ctx context.Context, alarms []entropy.Event) (map[string]bool, error) {
 	muted := make(map[string]bool, len(alarms))
 	err := w.ask(ctx, func(e *engine) {
-		for i := 0; w.live && i < len(alarms); i++ { // until then, the mutes are not known
+		for i := 0; w.live && i < len(alarms); i++ { // the mutes are unknown until the watcher is live
 			v := &alarms[i]
 			muted[v.ID] = e.book.covers(v.EntityID, v.Tags["step"], subjectOf(v), v.TS)
 		}

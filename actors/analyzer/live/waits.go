@@ -50,7 +50,7 @@ func (w *waits) closed(x *analyzer.Ended) {
 	delete(w.overdue, key)
 }
 
-// resumeWaits records the findings and the ends that the ledger lacks.
+// resumeWaits records the late or missing events, and the ends of their alarms, that the replay found but the ledger lacks.
 func (e *engine) resumeWaits(w waits) {
 	for _, d := range e.book.all {
 		if !awaited(d.Channel) {

@@ -33,7 +33,7 @@ type Watcher struct {
 
 	pace       pace
 	learning   sync.WaitGroup
-	engines    chan rebuilt           // from learn to Run
+	engines    chan rebuilt           // carries rebuilt engines from the learn goroutine to Run
 	replayed   atomic.Uint64          // the row that learn has reached
 	unarchived atomic.Pointer[string] // see MissingHistory
 	archived   bool                   // the engine has learned the archive's history
@@ -145,7 +145,8 @@ func (w *Watcher) retry(ctx context.Context, what string, f func(context.Context
 	}
 }
 
-// restorePhi restores the hourly system entropy and the mutes from the rows up to before, which are not replayed.
+// restorePhi restores the hourly system entropy and the mutes from the old ledger rows that are not replayed. The
+// before argument is the last of those rows.
 func (w *Watcher) restorePhi(ctx context.Context, e *engine, before uint64) error {
 	for after := uint64(0); after < before; {
 		page, err := w.conf.Ledger.Events(ctx, entropy.LedgerFilter{After: after, Types: []string{entropy.EntropyPhi, entropy.EntropyMuted}, Limit: pageRows})
@@ -245,8 +246,8 @@ func (w *Watcher) logAlarm(e *entropy.Event) {
 	}
 }
 
-// Raise records deviations that the peer comparison has found, and their ends, as the analyzer's
-// own. It applies the mutes, unless the watcher is too busy to answer within a second.
+// Raise records the peer comparison's deviation and recovery events as if the analyzer had produced them. It applies
+// the mutes, unless the watcher is too busy to answer within a second.
 func (w *Watcher) Raise(ctx context.Context, events []entropy.Event) error {
 	events = slices.Clone(events)
 	brief, cancel := context.WithTimeout(ctx, time.Second)
@@ -316,7 +317,7 @@ func (w *Watcher) ask(ctx context.Context, f func(e *engine)) error {
 // one goroutine.
 type reader struct {
 	after uint64
-	ahead chan read // the prefetched page that follows the row after; nil if none
+	ahead chan read // the prefetched page, which follows row number reader.after; nil if none
 }
 
 // read is the result of reading a page.

@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// lines is a log that is read while it is written.
+// lines is a log buffer that is safe for concurrent reads and writes.
 type lines struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -51,7 +51,7 @@ func run(t *testing.T, c Config) (w *Watcher, stop func()) {
 	return w, stop
 }
 
-// until polls until something is so.
+// until polls until f returns true.
 func until(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	await.Until(t, what, f)
@@ -65,15 +65,15 @@ func caughtUp(w *Watcher, m *memory) func() bool {
 	}
 }
 
-// proves E-5: what cannot be recorded now is recorded later: nothing is lost and
-// nothing is there twice, the reason is shown meanwhile, and it answers all the time.
+// proves E-5: findings that cannot be written to the ledger are written later, without loss or duplicates. Meanwhile
+// the watcher shows the error and keeps answering queries.
 func TestTheLedgerIsFull(t *testing.T) {
 	m := newMemory()
 	w, stop := run(t, Config{Ledger: m})
 	until(t, "it reads", caughtUp(w, m))
 	events := orders("shop", 3, day0, 48*time.Hour, stat.NewRand(1))
 	gone := events[len(events)/2:]
-	for i := range gone { // one step is left out that never was
+	for i := range gone { // omit a step that was never missing before
 		if gone[i].Tags["step"] == "packed" && i > 100 {
 			gone = append(gone[:i:i], gone[i+1:]...)
 			break
@@ -122,8 +122,8 @@ func TestTheLedgerIsFull(t *testing.T) {
 	}
 }
 
-// proves E-1, "bounded memory everywhere": many entities of one event each are
-// survived in the room that was given; what was forgotten is counted and said once.
+// proves E-1, "bounded memory everywhere": many entities with one event each stay within the memory limit. Evictions
+// are counted, and logged once.
 func TestManyEntities(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	n := testenv.Count(20_000, 100_000) // there is room for about 1,000
@@ -167,7 +167,7 @@ func TestManyEntities(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-// proves I-4: settings that cannot be are refused with what to write instead.
+// proves I-4: invalid settings are rejected with an error that explains the valid values.
 func TestSettings(t *testing.T) {
 	for want, c := range map[string]Config{"none, some or all": {Predict: "often"}, "16 MiB": {Memory: 1000}} {
 		c.Ledger = newMemory()
@@ -177,7 +177,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// proves E-5: predictions are written down as far as it was asked for.
+// proves E-5: predictions are recorded according to the Predict mode.
 func TestPredictionsAreBounded(t *testing.T) {
 	for predict, want := range map[Predict][2]int{PredictNone: {0, 0}, PredictSome: {50, 60}, PredictAll: {600, 1000}} {
 		c := settings()
@@ -191,8 +191,7 @@ func TestPredictionsAreBounded(t *testing.T) {
 	}
 }
 
-// proves E-8: Φ rises while something is not as usual and falls again, of the kind that
-// it happens to, and not of the others.
+// proves E-8: the system entropy Φ rises during an anomaly and falls afterward, but only for the affected entity kind.
 func TestPhi(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
@@ -239,7 +238,7 @@ func TestPhi(t *testing.T) {
 	}
 }
 
-// BenchmarkTake measures an event of the ledger, from its bytes on.
+// BenchmarkTake measures the processing of one ledger event, including decoding it.
 func BenchmarkTake(b *testing.B) {
 	events := orders("shop", 50, day0, 7*24*time.Hour, stat.NewRand(1))
 	rows := make([]entropy.LedgerEntry, len(events))
@@ -261,8 +260,8 @@ func BenchmarkTake(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "events/s")
 }
 
-// BenchmarkJob measures the four events of a job of the fabric's own, which the ledger hands
-// over decoded but for their attributes.
+// BenchmarkJob measures the processing of the four events of one Entropy job. The ledger supplies them already decoded,
+// except for their attributes.
 func BenchmarkJob(b *testing.B) {
 	e := newEngine(Config{Analyzer: analyzer.Config{}, Logger: slog.New(slog.DiscardHandler)}.withDefaults())
 	events := []entropy.Event{

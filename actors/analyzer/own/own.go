@@ -229,7 +229,7 @@ var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: tr
 // learn stores the job's name, queue, worker and assignment from an event's attributes.
 func (j *job) learn(attrs *skim.JobAttrs, last *names) {
 	if s := attrs.Spec; s != nil {
-		if j.tenant, j.number = s.Tenant, uint64(attrs.Number); j.number > 0 { // the history of earlier releases has neither
+		if j.tenant, j.number = s.Tenant, uint64(attrs.Number); j.number > 0 { // history written by earlier releases has no tenant or number
 			j.tenant = cmp.Or(j.tenant, entropy.DefaultTenant)
 		}
 		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entityLike(&last.queue, Queue, cmp.Or(s.Queue, "default"))

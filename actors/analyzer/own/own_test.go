@@ -13,14 +13,14 @@ import (
 
 var at0 = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 
-// line is one event of the journal in short: seconds, entity, type, attrs.
+// line is a compact form of a journal event: its time in seconds, entity, type and attributes.
 type line struct {
 	at          int
 	entity, typ string
 	attrs       string
 }
 
-// tell returns what the mapper says of events, in short.
+// tell passes the events to the mapper and returns a short description of each resulting observation.
 func tell(t *testing.T, m *Mapper, lines []line) (said []string) {
 	t.Helper()
 	for _, l := range lines {
@@ -54,7 +54,7 @@ func tell(t *testing.T, m *Mapper, lines []line) (said []string) {
 	return said
 }
 
-// proves E-2 of the fabric itself: what each kind of event of the journal says.
+// proves E-2 of the fabric itself: each type of journal event maps to the expected observations.
 func TestObservations(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lines []line
@@ -117,7 +117,7 @@ func TestObservations(t *testing.T) {
 	}
 }
 
-// proves that what is remembered of jobs that never end is bounded.
+// proves that the mapper's memory stays bounded if jobs never end.
 func TestForgets(t *testing.T) {
 	m := &Mapper{Limit: 100}
 	for i := range 10_000 {

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
-// After a long run of short jobs, the steps of another add no information. Such a job is deferred: only the end of
-// its attempt is observed. If it does anything unusual, its steps are observed retroactively.
+// After a long run of short jobs, the steps of one more such job add no information. Such a job is deferred: only the
+// end of its attempt is observed. If it does anything unusual, its steps are observed retroactively.
 
 // shortRun is the number of consecutive quick successes after which jobs of that name are deferred. An unusual job
 // resets the count, so deferring inflates the learned rate of unusual jobs by at most 1/shortRun.
@@ -69,8 +69,8 @@ func (m *Mapper) dropFollowed() {
 	m.underWay = slices.DeleteFunc(m.underWay, func(j *job) bool { return !j.deferred })
 }
 
-// catchUp appends the steps that were deferred. The wait in the queue is not learned, so the
-// submission is dated at its end.
+// catchUp appends the steps that were deferred. The wait in the queue is not learned, so the submission step gets the
+// time at which that wait ended.
 func (j *job) catchUp(all []analyzer.Observation, now time.Time, source string) []analyzer.Observation {
 	if !j.deferred {
 		return all

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
-// maxEnded is the minimum number of ended jobs, and of ended attempts, that a finding can still name.
+// maxEnded is the minimum number of ended jobs, and of ended attempts, that are remembered so that a finding can refer to them.
 const maxEnded = 4096
 
 // owner is the tenant that last used a job name. Tenants that use the same name share its series.
@@ -39,8 +39,8 @@ func (m *Mapper) SharedSince(entity string, since time.Time) bool {
 	return o != nil && o.mixed && !o.shared.Before(since)
 }
 
-// example returns the ID and state of the job in a case ID of this package, and the worker of the attempt that it
-// names. The job is nil and the worker "" if they are unknown.
+// example parses a case ID that this package generated. It returns the job's ID and state, and the worker that ran the
+// attempt. The job is nil and the worker "" if they are unknown.
 func (m *Mapper) example(caseID string) (id string, j *job, worker string) {
 	id, whole := strings.CutPrefix(caseID, "job/")
 	assignment := ""
@@ -56,8 +56,8 @@ func (m *Mapper) example(caseID string) (id string, j *job, worker string) {
 	return id, j, m.failedOn.get(assignment)
 }
 
-// Attribute names an example job in the explanation of a deviation about Entropy's own jobs, and returns the tags
-// for its event: "tenant" if it concerns only one tenant's jobs, and "worker" if all its examples ran on one worker.
+// Attribute adds an example job to the explanation of a deviation about Entropy's own jobs, and returns the tags for
+// its event: "tenant" if it concerns only one tenant's jobs, and "worker" if all its examples ran on one worker.
 func (m *Mapper) Attribute(d *analyzer.Deviation) map[string]string {
 	if kind, _ := entropy.SplitEntity(d.Entity); kind != Jobs && kind != Queue && kind != entropy.KindWorker {
 		return nil

@@ -174,7 +174,7 @@ func (a *act) inEffect(t time.Time, effect time.Duration) bool {
 // there is no time limit.
 func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
 	if entropy.IsPeerChannel(d.Channel) {
-		return false // it has evidence of its own, and one tenant's remedy must not hide another's alarm
+		return false // a peer comparison has independent evidence, and one tenant's remedy must not hide another's alarm
 	}
 	for _, a := range e.touched["e:"+d.event.EntityID] {
 		if a.own() && a.inEffect(t, e.set.Effect) {

@@ -17,7 +17,7 @@ const (
 	maxSpells      = 20_000 // deviations that have not ended
 	maxTrails      = 10_000 // entities
 	maxSuggestions = 10_000
-	maxCauses      = 16 // of one spell
+	maxCauses      = 16 // deviation IDs kept per spell
 	maxActs        = 10_000
 	maxEnded       = 5_000  // deviations that have ended
 	maxWindow      = 10_000 // firings

@@ -21,8 +21,8 @@ rules:
     do: {command: fix_it, args: {id: "{id}", n: "{repeats}", deep: [1, {why: "{why}!"}]}, reason: "{entity} {bits}", priority: high, ttl: 60s}
 `
 
-// proves E-5: a rule in each mode does what the mode says, and what is asked for
-// carries the deviation as its cause, its correlation and one key.
+// proves E-5: a rule behaves as its mode specifies. A requested action has the deviation as its cause, the deviation's
+// correlation ID, and one idempotency key.
 func TestModes(t *testing.T) {
 	for mode, want := range map[string]int{"observe": 0, "suggest": 0, "ask": 1, "act": 1} {
 		w := newWorld(t, strings.Replace(acting, "mode: act", "mode: "+mode, 1))
@@ -103,8 +103,8 @@ rules:
 	w.want("held suggest k:1", "third suggest k:1", "third suggest k:1")
 }
 
-// proves E-5: a storm of 10,000 deviations asks for what the guard allows, falls to
-// suggestions, which are bounded too, says so once, and ends by itself.
+// proves E-5: a storm of 10,000 deviations requests only as many actions as the storm guard allows, and then yields a
+// limited number of suggestions. The storm is reported once and ends by itself.
 func TestStorm(t *testing.T) {
 	w := newWorld(t, acting)
 	for i := range 10_000 {
@@ -147,8 +147,8 @@ func TestStorm(t *testing.T) {
 	}
 }
 
-// proves E-5: for one entity, as what deviates or as what an action is for, there is one
-// action at a time, whichever rules want more.
+// proves E-5: an entity has only one action at a time, whether it is the deviating entity or the action's target,
+// however many rules match.
 func TestEntityCooldown(t *testing.T) {
 	w := newWorld(t, `
 effect: 0s
@@ -160,7 +160,7 @@ rules:
 	w.deviate("feed:a", "a", "location")
 	w.pass(5 * time.Minute)
 	w.want("first act feed:a")
-	w.deviate("feed:b", "b", "location") // first acts on it; other wants feed:a
+	w.deviate("feed:b", "b", "location") // the rule "first" acts on feed:b, while the rule "other" targets feed:a
 	w.deviate("feed:a", "a", "shape")
 	w.pass(5*time.Minute + time.Second)
 	w.want("first act feed:a", "first act feed:b")
@@ -172,7 +172,7 @@ rules:
 	w.want("first act feed:a", "first act feed:b", "first act feed:a")
 }
 
-// proves E-5: a rule fires as often as it says, over all entities.
+// proves E-5: a rule's rate limit applies across all entities.
 func TestAtMost(t *testing.T) {
 	w := newWorld(t, "rules: [{name: r, when: 'true', at_most: 3 per 1h, do: {command: c}}]")
 	for i := range 10 {
@@ -184,15 +184,15 @@ func TestAtMost(t *testing.T) {
 		t.Errorf("%d were held back", n)
 	}
 	w.restart()
-	w.pass(50 * time.Minute) // the first is an hour ago
+	w.pass(50 * time.Minute) // the first firing is now an hour old
 	w.deviate("feed:x", "a", "late")
 	w.deviate("feed:y", "a", "late")
 	w.pass(time.Second)
 	w.want("r suggest feed:0", "r suggest feed:1", "r suggest feed:2", "r suggest feed:x")
 }
 
-// proves E-5: what the rules' own actions bring about is counted and not acted on:
-// of what they touch, in their time; of their cases, and by their cause, always.
+// proves E-5: side effects of the rules' own actions are counted but trigger no action. For affected entities this
+// holds during the effect window; for affected cases and caused events it always holds.
 func TestOwnEffects(t *testing.T) {
 	const file = `
 entity_cooldown: 0s
@@ -215,14 +215,14 @@ rules:
 	own := []func(){
 		func() { w.deviate("jobs:nightly", "run", "location") },                    // the same entity, in the window
 		func() { w.deviate("job:job-7", "run", "late") },                           // the job that is restarted
-		func() { w.deviate("executor:x", "started", "location") },                  // who does it
-		func() { w.deviate("action:restart_job", "action.succeeded", "location") }, // that it is done
+		func() { w.deviate("executor:x", "started", "location") },                  // the action's executor
+		func() { w.deviate("action:restart_job", "action.succeeded", "location") }, // the action's command
 		func() { w.deviate("queue:default", "wait", "late", ofCase("job-7")) },     // the same case
-		func() { w.deviate("queue:default", "wait", "shape", examples("job-7")) },  // all of its cases
-		func() { w.deviate("jobs:other", "run", "late", ofCase("job/job-7")) },     // the same, as the fabric's own
+		func() { w.deviate("queue:default", "wait", "shape", examples("job-7")) },  // all example cases are affected
+		func() { w.deviate("jobs:other", "run", "late", ofCase("job/job-7")) },     // the same case, in Entropy's own ID format
 		func() { w.deviate("jobs:other", "run", "late", ofCase("action/"+act)) },
 		func() { w.deviate("queue:q", "wait", "outcome", examples("queue:q/wait/job-7/a1")) },
-		func() { w.deviate("jobs:fresh", "run", "late", ofCase("job/job-7b")) }, // which it became
+		func() { w.deviate("jobs:fresh", "run", "late", ofCase("job/job-7b")) }, // the job that the restart created
 		func() { w.deviate("queue:default", "wait", "late", ofCase(act)) },      // the action as a case
 		func() {
 			w.deviate("queue:q", "w", "late", func(e *entropy.Event, _ map[string]any) { e.CausationID = act })
@@ -322,7 +322,7 @@ func TestAnswers(t *testing.T) {
 		t.Error(err)
 	}
 	w.pass(time.Minute)
-	w.deviate("feed:a", "send", "location") // now it is an effect of what was accepted
+	w.deviate("feed:a", "send", "location") // this now counts as a side effect of the accepted action
 	w.pass(time.Minute)
 	if w.suppressed("fix", "own_effect") != 1 {
 		t.Error("what a person accepted is not the rules' own")
@@ -339,8 +339,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// proves E-5: a rule whose actions make it worse asks instead of acting; that is said
-// once, survives restarts, and a person resets it. One whose actions help is left alone.
+// proves E-5: a rule whose actions do harm is demoted to require approval. The demotion is reported once, survives
+// restarts, and can be reset by a user. A rule whose actions help is not demoted.
 func TestHarm(t *testing.T) {
 	const file = `
 effect: 1m
@@ -352,7 +352,7 @@ rules:
 		for i := range 8 {
 			e := fmt.Sprintf("feed:%d", i)
 			w.deviate(e, "send", "location")
-			w.deviate(fmt.Sprintf("feed:other-%d", i), "send", "shape") // the control: as before, after
+			w.deviate(fmt.Sprintf("feed:other-%d", i), "send", "shape") // an entity of the control group, which no action affects
 			w.pass(5 * time.Minute)
 			for range after {
 				w.deviate(e, "send", "shape")
@@ -369,7 +369,7 @@ rules:
 	if h := good.engine.Report(good.now).Harm; len(h) != 1 || h[0].Better != 8 || h[0].Worse != 0 || h[0].Demoted || len(good.acted) != 8 {
 		t.Errorf("%+v", h)
 	}
-	// When all of the kind became worse, as much, it was not the action.
+	// If all entities of the kind got worse by as much, the action is not blamed.
 	if h := run(3, 8).engine.Report(noon).Harm; len(h) != 1 || h[0].Worse != 0 || h[0].Demoted {
 		t.Errorf("everything became worse: %+v", h)
 	}
@@ -383,7 +383,7 @@ rules:
 	}
 	w.restart()
 	w.deviate("feed:z", "send", "location")
-	w.deviate("disk:z", "send", "location") // another kind: nothing is known against it
+	w.deviate("disk:z", "send", "location") // the rule has done no harm to entities of this kind
 	w.pass(time.Minute)
 	if s := w.acted[8]; s.Mode != entropy.RuleAsk || s.Wanted != entropy.RuleAct || s.Because != "harm" || w.acted[9].Mode != entropy.RuleAct {
 		t.Errorf("after a restart: %+v", s)
@@ -412,7 +412,7 @@ rules:
 	}
 }
 
-// proves the e-value: it is a fair bet under one half, and pays for harm.
+// proves the e-value: it does not grow on average if half of the actions do harm, and grows if more do.
 func TestEvidence(t *testing.T) {
 	for n := range 40 {
 		mean, choose := 0.0, 1.0
@@ -432,7 +432,7 @@ func TestEvidence(t *testing.T) {
 	}
 }
 
-// proves A-8: precision and recall of interventions, against what was not treated.
+// proves A-8: the precision and recall of actions are measured against deviations that got no action.
 func TestWorth(t *testing.T) {
 	w := newWorld(t, `
 entity_cooldown: 0s
@@ -468,8 +468,8 @@ rules:
 	}
 }
 
-// proves that a recovery ends what it names among many of the same entity, and all channels
-// of a step when it names none.
+// proves that a recovery event ends only the matching deviation among many of one entity. Without a channel, it ends
+// all deviations of the step.
 func TestRecoverOneOfMany(t *testing.T) {
 	w := newWorld(t, `
 rules:
@@ -491,7 +491,7 @@ rules:
 	if n := w.engine.openOf["order:1"]["late"]; n != many || w.engine.openOf["order:1"]["missing"] != 1 {
 		t.Fatalf("open: %v", w.engine.openOf["order:1"])
 	}
-	w.recover("order:1", "step-7", "missing", "step-7") // what was late before it came
+	w.recover("order:1", "step-7", "missing", "step-7") // also ends the preceding late deviation
 	w.recover("order:1", "step-8", "", "step-8")
 	w.recover("order:1", "step-9", "location", "step-9")
 	w.recover("order:1", "step-10", "late", "another")

@@ -14,7 +14,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
-// bad are files of rules that are wrong, by what is wrong with them.
+// bad lists invalid rule files, each named after its defect.
 var bad = []struct{ name, text string }{
 	{"a misspelled field", "rules:\n  - {name: a, when: 'chanel == \"late\"', do: {command: c}}"},
 	{"a misspelled setting", "rules:\n  - name: a\n    wen: bits > 3\n    do: {command: c}"},
@@ -54,7 +54,7 @@ var bad = []struct{ name, text string }{
 	{"thirty mistakes", "rules:\n" + strings.Repeat("  - {nam: a}\n", 30)},
 }
 
-// proves I-4: of a bad file every line that is wrong is named, with what was expected.
+// proves I-4: the error for an invalid rule file lists every bad line and what was expected there.
 func TestBadFiles(t *testing.T) {
 	var b strings.Builder
 	for _, c := range bad {
@@ -137,7 +137,7 @@ rules:
 	}
 }
 
-// proves E-5: the rules that come along only suggest, except for the remedies.
+// proves E-5: the built-in rules only suggest actions, except for the remedies.
 func TestStandard(t *testing.T) {
 	s, err := Parse(Standard())
 	if err != nil {
@@ -185,7 +185,7 @@ rules:
 	}
 }
 
-// FuzzParse: no file makes the reader panic, and what it takes can be applied.
+// FuzzParse checks that no input makes Parse panic, and that an engine can apply every rule set that Parse accepts.
 func FuzzParse(f *testing.F) {
 	for _, c := range bad {
 		f.Add([]byte(c.text))

@@ -7,14 +7,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// The deviations of the peer comparison rest on one tenant's jobs, so a rule that was written for
-// any anomaly of a worker must not act on them. Only a remedy sees them: a rule whose condition
-// names one of their channels, as in channel == "slow" or channel in ["slow"].
+// The peer comparison bases its deviations on the jobs of a single tenant, so a general rule for worker anomalies must
+// not act on them. They are matched only against remedies. A remedy is a rule whose condition mentions a peer
+// comparison channel, as in channel == "slow" or channel in ["slow"].
 
 var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
 	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
 
-// HasRemedies reports whether a rule sees the deviations of the peer comparison.
+// HasRemedies reports whether any rule is a remedy, which is a rule for the deviations of the peer comparison.
 func (s *Set) HasRemedies() bool {
 	return slices.ContainsFunc(s.Rules, func(r *Rule) bool { return r.remedy })
 }

@@ -25,7 +25,7 @@ rules:
   - {name: see, when: bits > 0, mode: observe}
 `
 
-// step is one thing that happens.
+// step is one step of a test scenario.
 type step struct {
 	wait                  time.Duration
 	entity, name, channel string
@@ -47,7 +47,7 @@ func drawSteps(t *rapid.T) []step {
 	}), 1, 80).Draw(t, "steps")
 }
 
-// play lets steps happen in a world.
+// play runs the steps of a scenario in the world.
 func (w *world) play(steps []step) {
 	for _, s := range steps {
 		w.pass(s.wait)
@@ -77,9 +77,8 @@ func (w *world) asked() []string {
 	return all
 }
 
-// proves E-5: stopped anywhere, between a decision and its record, between that and
-// the request, before the cursor is kept, the rules decide and ask for the same, and
-// nothing twice.
+// proves E-5: a crash at any point changes neither the decisions nor the requested actions, and duplicates none. The
+// crash may come before a decision is recorded, before its action is requested, or before the cursor is saved.
 func TestRestartsChangeNothing(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		steps := drawSteps(rt)
@@ -121,8 +120,8 @@ func difference(a, b map[string]bool) (all []string) {
 	return all
 }
 
-// proves E-5: whatever happens, the guards hold: against storms, for each entity, for
-// each rule, and against acting on what an action of the rules touches.
+// proves E-5: every guard holds for any sequence of events: the storm guard, the limits per entity and per rule, and
+// the guard against reacting to the rules' own actions.
 func TestGuardsHold(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t, mixed)
@@ -139,7 +138,7 @@ func TestGuardsHold(t *testing.T) {
 					rt.Errorf("two actions for %s within %v", key, s.At.Sub(at))
 				}
 			}
-			// It took 30 s, and its effects may last for Effect.
+			// The action took 30 s, and its side effects may last for Set.Effect.
 			if at, before := last[s.Entity]; before && s.At.Sub(at) < w.set.Effect {
 				rt.Errorf("%s of %s is acted on %v after an action for it", s.Channel, s.Entity, s.At.Sub(at))
 			}
@@ -151,7 +150,7 @@ func TestGuardsHold(t *testing.T) {
 	})
 }
 
-// proves that an engine stays bounded whatever comes.
+// proves that an engine's memory stays bounded for any input.
 func TestBounded(t *testing.T) {
 	w := newWorld(t, mixed)
 	for i := range 25_000 {

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// world is a ledger, the actions and a runner around an engine, as the fabric has
-// them, and can be stopped anywhere.
+// world simulates what surrounds an engine in the control plane: the ledger, the actions and the loop that runs the
+// engine. It can crash at any point.
 type world struct {
 	t       testing.TB
 	set     *Set
@@ -22,9 +22,9 @@ type world struct {
 	ids     map[string]bool
 	cursor  int // rows that were handled
 	acted   []*entropy.Suggestion
-	planned []Row // what executors will say, by time
+	planned []Row // future executor reports, sorted by time
 	outcome func(s *entropy.Suggestion) string
-	crash   func() bool // asked before each step outside; true: the process ends here
+	crash   func() bool // called before each side effect; returns true to simulate a crash there
 	n       int
 }
 
@@ -80,7 +80,7 @@ func (w *world) action(at time.Time, typ string, s *entropy.Suggestion, state en
 		Source: entropy.Source{System: "entropy"}, Attrs: attrs}
 }
 
-// perform does what the engine wants; false: the process has ended on the way.
+// perform carries out the engine's orders. It returns false if a simulated crash interrupted it.
 func (w *world) perform(orders []Order) bool {
 	for _, o := range orders {
 		if w.crash() {
@@ -95,7 +95,7 @@ func (w *world) perform(orders []Order) bool {
 		}
 		s := o.Ask
 		if slices.ContainsFunc(w.acted, func(x *entropy.Suggestion) bool { return x.ActionID == s.ActionID }) {
-			continue // asked for before
+			continue // the action was already requested
 		}
 		w.acted = append(w.acted, s)
 		w.put(w.now, w.action(w.now, "action.requested", s, "requested"))
@@ -105,7 +105,7 @@ func (w *world) perform(orders []Order) bool {
 	return true
 }
 
-// settle handles all rows; false: the process has ended on the way.
+// settle processes all pending ledger rows. It returns false if a simulated crash interrupted it.
 func (w *world) settle() bool {
 	for w.cursor < len(w.rows) {
 		r := w.rows[w.cursor]
@@ -117,7 +117,7 @@ func (w *world) settle() bool {
 	return true
 }
 
-// pass lets time go by, a minute a step, and handles what comes up.
+// pass advances the clock by d in steps of a minute, and processes the events that become due.
 func (w *world) pass(d time.Duration) {
 	w.t.Helper()
 	for end := w.now.Add(d); ; {

@@ -144,7 +144,7 @@ func (s Series) rows(p Profile, before int) []row {
 	for i, at := range s.Times {
 		if current == 0 && next < len(s.Windows) && !at.Before(s.Windows[next].From) {
 			next++
-			if last := s.lastRow(s.Windows[next-1].To); last >= i { // else no row lies in it, and it is missed
+			if last := s.lastRow(s.Windows[next-1].To); last >= i { // otherwise the window has no rows and counts as missed
 				current, right, width = next, last, float64(last-i+1)
 			}
 		}
@@ -167,7 +167,7 @@ func (s Series) rows(p Profile, before int) []row {
 	return rows
 }
 
-// lastRow returns the last row that is not after to.
+// lastRow returns the index of the last row at or before the given time.
 func (s Series) lastRow(to time.Time) int {
 	i, found := slices.BinarySearchFunc(s.Times, to, func(a, b time.Time) int { return a.Compare(b) })
 	if found || i == 0 {
@@ -179,7 +179,7 @@ func (s Series) lastRow(to time.Time) int {
 	return i - 1
 }
 
-// Row returns the last row that is not after a time, and -1 when there is none.
+// Row returns the index of the last row at or before the given time, or -1 if there is none.
 func (s Series) Row(at time.Time) int {
 	if len(s.Times) == 0 || at.Before(s.Times[0]) {
 		return -1

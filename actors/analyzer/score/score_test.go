@@ -47,7 +47,7 @@ func TestNAB(t *testing.T) {
 	}
 }
 
-// proves E-7: a window that no row lies in is missed, and breaks nothing.
+// proves E-7: a labeled window that contains no rows counts as missed, and causes no error.
 func TestNABWindowBetweenRows(t *testing.T) {
 	s := series(1000, map[int]float64{700: 1})
 	at := s.Times[500].Add(time.Second)
@@ -57,7 +57,7 @@ func TestNABWindowBetweenRows(t *testing.T) {
 	}
 }
 
-// proves E-7: the best threshold is found where a scan of all of them finds it.
+// proves E-7: BestNAB finds the same threshold as an exhaustive search.
 func TestBestNABAgainstScan(t *testing.T) {
 	scores := map[int]float64{}
 	for i := range 1000 {
@@ -75,7 +75,7 @@ func TestBestNABAgainstScan(t *testing.T) {
 	}
 }
 
-// proves E-7: detections are matched one to one, as many as can be.
+// proves E-7: detections and true changes are matched one to one, with as many matches as possible.
 func TestDriftMatching(t *testing.T) {
 	tests := []struct {
 		detected, truth   []int
@@ -111,7 +111,7 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// proves E-7: the files of the benchmarks are read, and others refused.
+// proves E-7: files in the benchmarks' formats are parsed, and other files are rejected.
 func TestRead(t *testing.T) {
 	const log = `<?xml version="1.0"?><log><global scope="event"><string key="concept:name" value="no"/></global>
 <trace><string key="concept:name" value="7"/><event><string key="concept:name" value="A"/><list><string key="concept:name" value="no"/></list></event>

@@ -197,7 +197,7 @@ type Expected struct {
 	Symbol Symbol  `json:"-"`
 }
 
-// Seen returns how often a context of full order was followed by anything.
+// Seen returns the number of transitions learned from context c, using all Config.Order of its steps.
 func (m *Model) Seen(c Context) float64 {
 	if s := m.contexts[c.key(m.config.Order)]; s != nil {
 		return s.total
@@ -247,7 +247,7 @@ func (m *Model) Step(c Context, step string, learn bool) (Symbol, float64) {
 	return s, bits
 }
 
-// Count returns how often next followed a context of full order.
+// Count returns how often the step next followed context c, using all Config.Order of the context's steps.
 func (m *Model) Count(c Context, next Symbol) float64 {
 	if s := m.contexts[c.key(m.config.Order)]; s != nil {
 		return s.count(next)

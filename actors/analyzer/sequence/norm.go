@@ -11,7 +11,7 @@ import (
 type Norm struct {
 	tails    [4]stat.Envelope // by channel
 	rate     float64          // bits per event of normal cases
-	variance float64          // of their excess
+	variance float64          // variance of the normal cases' excess surprisal
 }
 
 // N returns the effective number of cases learned.

@@ -23,9 +23,8 @@ func loops(r *stat.Rand) []string {
 	return append(steps, "d")
 }
 
-// proves E-4: judged one after the other by what was known before, normal cases are
-// called as improbable as they are, or less so, in each channel; and a case that
-// never came is called improbable.
+// proves E-4: when each case is scored against the earlier ones, the p-values of normal cases are accurate or
+// conservative in every channel, and a case of a new form gets a small p-value.
 func TestNormIsCalibrated(t *testing.T) {
 	for seed := range uint64(4) {
 		r := stat.NewRand(seed)
@@ -66,7 +65,7 @@ func TestNormIsCalibrated(t *testing.T) {
 	}
 }
 
-// proves that what is taken back leaves nothing behind.
+// proves that unlearning a case leaves no trace of it in the model.
 func TestUnlearn(t *testing.T) {
 	r := stat.NewRand(5)
 	m := New(Config{})
@@ -91,7 +90,7 @@ func TestUnlearn(t *testing.T) {
 	if p := m.Probability(Context{}, Other); math.IsNaN(p) || p <= 0 {
 		t.Errorf("P is %v", p)
 	}
-	m.UnlearnCase(odd) // again, which was never learned
+	m.UnlearnCase(odd) // a second time, although the case is no longer in the model
 	if p := m.Probability(Context{}.Then(firstStep), firstStep+1); math.IsNaN(p) || p < 0 || p > 1 {
 		t.Errorf("P is %v", p)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// proves E-2: what may follow a context adds up to one, whatever was learned.
+// proves E-2: the probabilities of a context's successors sum to one, for any training data.
 func TestProbabilitiesSumToOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := New(Config{Order: rapid.IntRange(1, MaxOrder).Draw(t, "order")})
@@ -67,7 +67,7 @@ func TestSurprisalKnownAnswers(t *testing.T) {
 	}
 }
 
-// proves E-2: limits are kept, and what they cost is counted.
+// proves E-2: the model stays within its limits, and counts the steps and contexts that it drops.
 func TestLimits(t *testing.T) {
 	m := New(Config{Symbols: 10, Contexts: 20})
 	for i := range 1000 {
@@ -96,8 +96,7 @@ func process(r *stat.Rand, n int, p float64) [][]string {
 	return all
 }
 
-// proves E-4: a change of the order is found at its place and explained, and
-// none where there is none.
+// proves E-4: a change in the order of steps is located and explained, and no change is reported in a stable stream.
 func TestDrift(t *testing.T) {
 	find := func(cases [][]string) (found []Change) {
 		d := NewDrift(DriftConfig{})
@@ -128,8 +127,8 @@ func TestDrift(t *testing.T) {
 	}
 }
 
-// proves E-2: cases that differ in order, in count or throughout are told from
-// normal ones by a judge that saw only those.
+// proves E-2: a Judge trained only on normal cases detects cases that differ in the order of steps, in a step's count,
+// or as a whole.
 func TestJudge(t *testing.T) {
 	r := stat.NewRand(3)
 	j := NewJudge(Config{}, process(r, 3000, 0.5))

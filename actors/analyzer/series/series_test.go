@@ -45,7 +45,7 @@ func TestCalmSeries(t *testing.T) {
 	}
 }
 
-// proves E-2: a jump of the level and a spike are found at once, once.
+// proves E-2: a level shift and a spike each raise exactly one alarm, immediately.
 func TestBreaks(t *testing.T) {
 	r := stat.NewRand(2)
 	for name, change := range map[string]func(i int) float64{
@@ -59,7 +59,7 @@ func TestBreaks(t *testing.T) {
 	}
 }
 
-// proves E-2: whatever comes, what is said is finite.
+// proves E-2: the detector's readings are finite for any input.
 func TestStrangeValues(t *testing.T) {
 	d := New(Config{})
 	for i, x := range []float64{0, 1e300, -1e300, 1e-300, 0, 0, math.MaxFloat64 / 4, 1, 2, 3} {

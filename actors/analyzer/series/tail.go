@@ -52,7 +52,7 @@ func (t *tail) bits(r, scale, alpha, prior float64) float64 {
 	return max(0, -math.Log2(2*p)) // two-sided
 }
 
-// learn counts a residual; each weighs growth times the one before.
+// learn adds the residual r to the histogram. Its weight is that of the previous residual multiplied by growth.
 func (t *tail) learn(r, scale, growth float64) {
 	t.weight *= growth
 	if t.weight > rescaleAt {

@@ -121,8 +121,7 @@ func (h *Histogram) Weight(bucket int) float64 {
 	return float64(h.cells[i].Weight)
 }
 
-// Dense writes the weights by bucket into into, which has room for all of
-// them, and returns it.
+// Dense fills the given slice with the weight of each bucket and returns it. The slice must have room for all buckets.
 func (h *Histogram) Dense(into []float64) []float64 {
 	clear(into)
 	for _, c := range h.cells {

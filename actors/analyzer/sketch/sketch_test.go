@@ -9,8 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// proves E-2: buckets are a millisecond to 13 years in 120 steps, and each value
-// lies in its own.
+// proves E-2: the buckets cover a millisecond to 13 years in 120 steps, and each value lies within its bucket's bounds.
 func TestBuckets(t *testing.T) {
 	for _, tt := range []struct {
 		d    time.Duration
@@ -39,7 +38,7 @@ func TestBuckets(t *testing.T) {
 	})
 }
 
-// proves E-2: a histogram is what a plain map of the same additions is.
+// proves E-2: a Histogram holds the same weights as a plain map after the same additions.
 func TestHistogramAgainstMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var h, other Histogram

@@ -8,8 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// proves that a trace keeps all numbers of the last weeks, their mean and their largest, in
-// bins that stay few however long it goes on.
+// proves that a trace covers all values of the last weeks, with their mean and maximum, in a bounded number of bins.
 func TestTrace(t *testing.T) {
 	start, r := time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC), stat.NewRand(1)
 	for _, span := range []time.Duration{time.Minute, time.Hour, 24 * time.Hour, 28 * 24 * time.Hour} {

@@ -153,7 +153,7 @@ func TestEntropyProperties(t *testing.T) {
 	})
 }
 
-// proves E-3: the median and the MAD are not moved by a minority.
+// proves E-3: a minority of outliers does not move the median or the median absolute deviation.
 func TestRobust(t *testing.T) {
 	m, s := MedianMAD([]float64{5, 1, 2, 4, 3, 1e9, -1e12})
 	near(t, "median", m, 3, 0)

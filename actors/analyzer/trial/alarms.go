@@ -100,8 +100,7 @@ func ValueAlarms(set []score.Series, p score.Profile) (r [settings]score.NABResu
 	return r
 }
 
-// CaseAlarms scores the alarms about cases: one is called abnormal when an
-// alarm is about it.
+// CaseAlarms scores the analyzer's alarms against labeled cases. A case counts as flagged if any alarm refers to it.
 func CaseAlarms(events iter.Seq[entropy.Event], abnormal map[string]bool) (r [settings]score.Rates) {
 	for k, found := range Raised(events) {
 		named := map[string]bool{}

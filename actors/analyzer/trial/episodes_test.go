@@ -21,8 +21,8 @@ func (s *stream) raised() []entropy.Deviation {
 	return Raised(slices.Values(s.events))[Quiet]
 }
 
-// proves E-3, E-4: a streak of failures is one alarm, which stays open for as long as it lasts.
-// It teaches nothing, so the next streak is found as soon.
+// proves E-3, E-4: a streak of failures raises one alarm, which stays open while the streak lasts. The streak is not
+// learned, so the next one is detected just as quickly.
 func TestFailuresDoNotTeach(t *testing.T) {
 	s := newStream()
 	for d := range 460 {
@@ -55,8 +55,8 @@ func TestMonthlyJob(t *testing.T) {
 	}
 }
 
-// proves E-4: a lead time that triples stays listed after the goods have come, and raises few
-// alarms about single orders.
+// proves E-4: the alarm for a tripled delivery time stays listed after the orders arrive, and few alarms are raised
+// about single orders.
 func TestLeadTimeTriples(t *testing.T) {
 	s := newStream()
 	for i := range 400 {

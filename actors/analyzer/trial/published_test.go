@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// published returns the directory of the published sets, or skips the test and
-// says what it did not check. It is ENTROPY_DATA, or beside the project.
+// published returns the directory of the published data sets, which is $ENTROPY_DATA or lies next to the project. If
+// the data is missing, it skips the test and logs what was not checked.
 func published(t *testing.T, set string) string {
 	t.Helper()
 	testenv.Integration(t)
@@ -46,8 +46,7 @@ func read[T any](t *testing.T, file string, f func(io.Reader) (T, error)) T {
 	return v
 }
 
-// proves E-7: the score on the numeric series does not fall below that of the
-// best published detector but one.
+// proves E-7: the score on the numeric series is at least that of the second-best published detector.
 func TestPublishedNAB(t *testing.T) {
 	dir := published(t, "nab")
 	windows := read(t, filepath.Join(dir, "labels", "combined_windows.json"), score.ReadWindows)
@@ -65,8 +64,7 @@ func TestPublishedNAB(t *testing.T) {
 	}
 }
 
-// proves E-7: of the changes of order that show in which step follows which,
-// all are found, and nothing else.
+// proves E-7: every process change that affects which step follows which is detected, without false positives.
 func TestPublishedDrift(t *testing.T) {
 	dir := published(t, "cdrift")
 	found, matched := 0, 0
@@ -88,7 +86,7 @@ func TestPublishedDrift(t *testing.T) {
 	}
 }
 
-// proves E-7: the estimate for HDFS reaches the published one of DeepLog.
+// proves E-7: the estimated score on the HDFS data set is at least DeepLog's published score.
 func TestPublishedHDFS(t *testing.T) {
 	dir := filepath.Join(published(t, "hdfs"), "hdfs_logdeep")
 	train := read(t, filepath.Join(dir, "hdfs_train"), score.ReadSequences)

@@ -60,8 +60,8 @@ func TestNightlyJobIsSlow(t *testing.T) {
 	}
 }
 
-// proves E-4: orders whose steps are days apart are whole cases: what is never shipped is
-// missed, and what is under way is not.
+// proves E-4: an order whose steps are days apart stays one case. An order that is never shipped is reported missing,
+// and one that is still in progress is not.
 func TestOrdersTakeDays(t *testing.T) {
 	s := newStream()
 	const days, perDay = 90, 24
@@ -92,7 +92,7 @@ func TestOrdersTakeDays(t *testing.T) {
 	}
 }
 
-// proves E-4: a changed order of steps is an alarm, and says from which case on.
+// proves E-4: a change in the order of steps raises an alarm that identifies the first affected case.
 func TestOrderChanges(t *testing.T) {
 	s := newStream()
 	for i := range 1100 {
@@ -113,8 +113,8 @@ func TestOrderChanges(t *testing.T) {
 	}
 }
 
-// proves E-4: of each entity is expected what is usual for it: where some answer in a
-// second and others in a minute, rarely, nothing is slower.
+// proves E-4: each entity is compared with its own baseline. If some infrequent entities respond in a second and others
+// in a minute, none is reported as slower.
 func TestUnequalSuppliers(t *testing.T) {
 	s := newStream()
 	for i := range 18 {
@@ -133,7 +133,7 @@ func TestUnequalSuppliers(t *testing.T) {
 	}
 }
 
-// proves E-4: after an alarm about a number, a much worse one three days later is found.
+// proves E-4: an alarm about a numeric value does not mask a much worse value three days later.
 func TestQueueAfterABlip(t *testing.T) {
 	s := newStream()
 	blip, jam := 60*24, 63*24
@@ -170,7 +170,7 @@ func TestBuildsOnWorkdays(t *testing.T) {
 			s.took("workflow:main", "build", monday.AddDate(0, 0, d).Add(time.Duration(at*float64(time.Hour))), ms)
 		}
 	}
-	for h := range 16 * 7 * 24 { // its source is heard of all the time
+	for h := range 16 * 7 * 24 { // hourly events keep the source from being silent
 		s.took("workflow:hourly", "sweep", monday.Add(time.Duration(h)*time.Hour), s.lognormal(1000, 0.2))
 	}
 	channels := map[string]int{}

@@ -39,8 +39,8 @@ func trialOf(n int) Result {
 	return result
 }
 
-// proves E-4, E-7: on a generated month the analyzer keeps to its bound on
-// false alarms, finds what was doubled in time, and misses what is missing.
+// proves E-4, E-7: on a generated month the analyzer keeps to its bound on false alarms, detects doubled durations in
+// time, and reports the missing events.
 func TestTrial(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	faulty := testenv.Count(2, 10)
@@ -59,7 +59,7 @@ func TestTrial(t *testing.T) {
 	}
 }
 
-// proves E-7: the same seed gives the same measurement of the published kinds.
+// proves E-7: the trials for the published benchmarks give reproducible results on seeded synthetic data.
 func TestPublishedKinds(t *testing.T) {
 	r := stat.NewRand(4)
 	cases := make([]score.Case, 1200)

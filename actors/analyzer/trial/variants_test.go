@@ -45,7 +45,8 @@ func TestScatteredJobsAreQuiet(t *testing.T) {
 	}
 }
 
-// proves E-4: a ninefold queue is found right after a blip, and in a series of few numbers.
+// proves E-4: a ninefold increase in a queue's length is detected right after a brief spike, and also in a series with
+// few values.
 func TestQueueAtOtherPaces(t *testing.T) {
 	for every, blip := range map[time.Duration]int{time.Hour: 400, day: 40} {
 		s := newStream()
@@ -85,8 +86,8 @@ func TestHourlyJobRestsAtWeekends(t *testing.T) {
 	}
 }
 
-// proves E-4: a run on working days that moves is one line that names the new time, which is
-// due from then on.
+// proves E-4: a weekday job that moves to another time of day is reported once, with the new time. It is due at that
+// time from then on.
 func TestScheduleMoves(t *testing.T) {
 	for _, was := range []time.Duration{2 * time.Hour, 8 * time.Hour, 22 * time.Hour} {
 		s := newStream()

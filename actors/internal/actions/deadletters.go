@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Dead letters have no actor: each changes only once. The second of two concurrent changes
-// is a conflict in the journal, and is decided again.
+// Dead letters need no actor, because each changes only once. If two changes race, the second gets a journal conflict
+// and is retried against the new state.
 
 // ErrFull means that the limit on unprocessable messages is reached.
 var ErrFull = entropy.Errorf(entropy.CodeOverloaded, "too many unprocessable messages (%d) in the dead-letter queue", maxUnprocessable).
@@ -167,7 +167,8 @@ func (s *Service) ForceReplay(ctx context.Context, id string, op entropy.Operati
 	return s.replay(ctx, id, op, true)
 }
 
-// replay requests the action before it records the replay: a repeat finds the action by its ID.
+// replay requests a dead letter's action again. It makes the request before it records the replay, so that a repeated
+// call finds the action by its ID.
 func (s *Service) replay(ctx context.Context, id string, op entropy.Operation, force bool) (entropy.ActionResult, error) {
 	d, err := s.storedLetter(ctx, id)
 	if err != nil {

@@ -45,7 +45,7 @@ type Config struct {
 	Attending    func(ctx context.Context, a *entropy.Action) (free int, commands []string, err error)
 }
 
-// Service has the methods that actors.System exports. It is safe for concurrent use.
+// Service implements the action methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct {
 	cfg      Config
 	actors   *es.Shards
@@ -54,7 +54,8 @@ type Service struct {
 	progress actionProgress
 }
 
-// Manager adds the methods that only the system calls.
+// Manager extends [Service] with methods for use inside the control plane, which must not become part of the API of
+// actors.System.
 type Manager struct{ *Service }
 
 // New returns a manager. Call Load before the journal's tap is set, and then Spawn and Revive.
@@ -162,7 +163,7 @@ func (b *backlog) action(before, a *entropy.Action) {
 }
 
 func (b *backlog) letter(d *entropy.DeadLetter) {
-	n := int64(-1) // it was open before: a dead letter changes only once
+	n := int64(-1) // a dead letter changes only once, so one that is now closed was open before
 	if d.State == entropy.DeadLetterOpen {
 		n = 1
 	}

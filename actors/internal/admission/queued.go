@@ -15,7 +15,7 @@ type Queued struct {
 	mu      sync.Mutex
 	waiting map[string]int // by tenant
 	claims  map[claim]bool // admitted, and not recorded yet
-	claimed map[string]int // their jobs, by tenant
+	claimed map[string]int // number of jobs in those claims, by tenant
 }
 
 // claim reserves queue quota for a job, or for the members that an array creates later.

@@ -14,7 +14,7 @@ import (
 // labelRetriedBy records who retried a job, if that was not its owner.
 const labelRetriedBy = "entropy.retried-by"
 
-// Retry is a job or an array that runs an old one again.
+// Retry describes a new job or array that reruns an old one.
 type Retry struct {
 	Old     *entropy.Job
 	Array   *entropy.Job          // the array that the caller named, if any
@@ -22,11 +22,11 @@ type Retry struct {
 	Spec    *entropy.JobSpec      // the new job's spec, to which AdmitRetry applies the changes
 }
 
-// AdmitRetry checks a retry. A job belongs to the user who chose its code, because it runs with their
-// account and variables. So a retry keeps its owner, unless it changes the code. If the owner could
-// no longer submit it, it needs the caller's rights and belongs to no user.
+// AdmitRetry checks a retry. A job belongs to the user who chose its code, because it runs with their account and
+// variables. A retry therefore keeps the original owner, unless it changes the code. If that owner could no longer
+// submit the job, the caller's permissions apply instead, and the retry belongs to no user.
 func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
-	if r.who.Role == entropy.RoleJob { // the new job would be outside its tree
+	if r.who.Role == entropy.RoleJob { // the new job would be outside the calling job's tree
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
 	}
 	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {
@@ -70,8 +70,8 @@ func (r *Request) ownerOf(ctx context.Context, j *entropy.Job) (entropy.Principa
 	return who, ok && rights.CheckOwner(who, &j.Spec) == nil, err
 }
 
-// restartGrowth returns by how much the queue grows if an unfinished job or array is canceled and
-// retried, which a dry run checks. It returns 1 for a finished one.
+// restartGrowth returns how many jobs the queue would gain if an unfinished job or array were canceled and retried. A
+// dry run checks that number against the quota. For a finished job or array, it returns 1.
 func restartGrowth(j *entropy.Job) int {
 	switch {
 	case j.Array != nil && !j.State.Terminal():

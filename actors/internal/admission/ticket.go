@@ -25,7 +25,7 @@ func (t *Ticket) Submit(j *entropy.GroupJob, number uint64) entropy.Submit {
 	return entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Hold: j.Hold, Inherited: j.Inherited, Number: number, Principal: t.owner, Lineage: t.lineage}
 }
 
-// Own gives an array its owner and its parent. It panics like Submit.
+// Own sets the array's owner and lineage from the ticket. It panics unless [Request.Reserve] has accepted the ticket.
 func (t *Ticket) Own(a *entropy.Array) {
 	t.mustBeValid()
 	a.Principal, a.Lineage = t.owner, t.lineage

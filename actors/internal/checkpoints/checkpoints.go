@@ -48,7 +48,7 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// Service has the methods that actors.System exports. It is safe for concurrent use.
+// Service implements the checkpoint methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct {
 	cfg    Config
 	linker optional.CheckpointLinker // if nil, jobs cannot inherit checkpoints
@@ -56,7 +56,8 @@ type Service struct {
 	shards liveShards
 }
 
-// Manager adds the methods that only the system calls.
+// Manager extends [Service] with methods for use inside the control plane, which must not become part of the API of
+// actors.System.
 type Manager struct{ *Service }
 
 // New returns a manager.

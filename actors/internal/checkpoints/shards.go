@@ -152,7 +152,7 @@ func (s *Service) joinShards(ctx context.Context, set shardSet, c entropy.Checkp
 		shard := set[rank].stored[c.Seq]
 		m, missing, err := readManifest(store, &shard)
 		if err != nil || len(missing) > 0 {
-			delete(set[rank].stored, c.Seq) // its member is asked for it again
+			delete(set[rank].stored, c.Seq) // the member will be asked to send the shard again
 			return c, nil, gone
 		}
 		whole.AddShard(rank, m)

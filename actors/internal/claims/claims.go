@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/es"
 )
 
-// The prefixes of names.
+// Prefixes of claim names. Each says what the rest of the name is.
 const (
 	Key     = "key:"     // the idempotency key of a child
 	ID      = "id:"      // the ID of a child
@@ -26,14 +26,14 @@ const (
 	Adopted = "adopted:" // the ID of a child from a release that made no claims
 )
 
-// Unique is the prefix of work that job.Unique has named. Such a name is treated as chosen by the programmer,
-// except that a retry gets the same child even if it proposes a different name for the work.
+// Unique is the prefix of the work hash of a child that was submitted with job.Unique. The child's name is treated as
+// chosen by the programmer, except that a retry gets the same child even if it proposes a different name.
 const Unique = "~"
 
-// exact is the prefix of work whose name the programmer chose.
+// exact is the prefix of the work hash of a request whose name the programmer chose.
 const exact = "="
 
-// Request asks for one name.
+// Request asks for the name, which is a key or an ID, of one child job or delayed message.
 type Request struct {
 	Name  string        // proposed by the client; the same when the call is retried
 	Work  string        // see [Hasher.Work]
@@ -70,11 +70,11 @@ type Save struct {
 	UnreadEnds bool // an unread notice of a child's end will wake the actor immediately
 }
 
-// Named answers a request.
+// Named is the reply to a [Request]. It holds the name that the child or delayed message must use.
 type Named struct {
 	Name      string
-	Known     bool // it was claimed for this work before
-	Inherited bool // an earlier attempt claimed it, and this one has used it for no other work
+	Known     bool // the name was already claimed for the same work hash
+	Inherited bool // an earlier attempt claimed the name, and this attempt has not used it for a different work hash
 }
 
 // Table holds the open claims of one actor. It is built by replaying the job's events.
@@ -99,7 +99,7 @@ type claim struct {
 	order     int
 	held      bool
 	inherited bool
-	asked     string // the work for which the attempt holds it
+	asked     string // the work hash for which the current attempt holds this claim
 }
 
 // New returns an empty table.
@@ -116,7 +116,7 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 		for _, x := range c.Timeouts {
 			t.timeouts = append(t.timeouts, timeout{x, c})
 		}
-		if strings.HasPrefix(c.Work, Unique) { // only the newest period may stand in for another
+		if strings.HasPrefix(c.Work, Unique) { // of several job.Unique periods, only the newest claim may be reused
 			delete(t.free, c.Work)
 		}
 		for _, by := range []string{spec(c.Request), c.Work} {
@@ -239,7 +239,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	}
 	anyClosed := j.ActorRecord().Saved > 0 || j.ActorRecord().Rejected > 0
 	for i, r := range m.Requests {
-		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // unnamed requests must not match it
+		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // requests without a chosen name must not match this claim
 			r.Work = exact + r.Work
 		}
 		c := t.find(r)
@@ -263,7 +263,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	return names, cmd
 }
 
-// adopted returns the claim of the child that an earlier release made under a request's name, or nil.
+// adopted returns the claim for a child with the request's ID that an earlier release of Entropy created, or nil.
 func (t *Table) adopted(r Request) *claim { return t.all[Adopted+string(r.ID)] }
 
 // find returns the claim that matches a request, or nil. It prefers an identical spec to identical work, so

@@ -25,7 +25,7 @@ type Received struct {
 	Messages   []entropy.Mail
 }
 
-// AllTimeouts is the name in Claim.Refused that forgets the recorded timeouts.
+// AllTimeouts is a special name in Claim.Refused that discards all recorded receive timeouts.
 const AllTimeouts = "timeouts"
 
 // Timeouts collects the timeouts since the running attempt's last message, for its next claim.

@@ -84,8 +84,8 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 	return Hash(parts...)
 }
 
-// StoredWork returns the work of a child that an earlier release submitted with a key. It returns ""
-// if only the child's name can identify it.
+// StoredWork returns the work hash of a child that was submitted with a key under an earlier release of Entropy. It
+// returns "" if only the child's name can identify it.
 func (h *Hasher) StoredWork(j *entropy.Job, key string) string {
 	if !childkey.Counted(key, string(j.Parent())) {
 		return ""

@@ -43,13 +43,14 @@ type Config struct {
 	Now         func() time.Time
 }
 
-// Service has the methods that actors.System exports. It is safe for concurrent use.
+// Service implements the disk methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct {
 	cfg      Config
 	accounts accounts
 }
 
-// Manager adds the methods that only the system and its parts call.
+// Manager extends [Service] with methods for use inside the control plane, which must not become part of the API of
+// actors.System.
 type Manager struct{ *Service }
 
 // New returns a manager.

@@ -52,7 +52,7 @@ func jobOrArray(id entropy.JobID, spec *entropy.JobSpec) entropy.JobID {
 type specCharge struct {
 	id     entropy.JobID
 	record int64
-	grows  bool             // a result that the total does not count may follow
+	grows  bool             // a result may be journaled later, without counting toward the tenant's total
 	inputs map[string]int64 // sizes by hash
 }
 
@@ -66,7 +66,8 @@ func (c *usage) addSpec(x *specCharge) {
 	}
 }
 
-// write returns the charge as a write. A job that runs also needs space left for its results.
+// write converts the charge to a write for the quota check. If runs is set, the tenant must also have space left for
+// the job's results.
 func (x *specCharge) write(runs bool, then func(*account)) write {
 	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0 || x.grows,
 		needs: func(c *usage) int64 {

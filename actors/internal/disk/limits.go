@@ -39,7 +39,7 @@ func (l limits) check(c *usage, w *write) error {
 			l.tenant, human.Size(c.total()), human.Size(l.disk), describe(c.parts()), more).
 			WithHint("see what uses the space with: entropy files usage --tenant %s", l.tenant)
 	case l.disk > 0 && w.journaled && c.Unpruned > max(l.disk, entropy.MaxMailboxBytes):
-		// Otherwise a tenant could fill the disk by sending and deleting in turn.
+		// Without this limit, a tenant could fill the disk by alternately sending and deleting data.
 		return entropy.Errorf(entropy.CodeTooLarge,
 			"disk quota exceeded: the journal still holds %s of finished actions, and of messages and records that tenant %s deleted",
 			human.Size(c.Unpruned), l.tenant).

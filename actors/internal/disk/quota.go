@@ -32,14 +32,14 @@ type account struct {
 	arriving map[string]int
 	// attached is the attached output that is charged and not stored yet, in bytes.
 	attached int64
-	// sending is the same for messages and replies.
+	// sending is the size in bytes of the messages and replies that are charged but not stored yet.
 	sending int64
 	// admitted has the specs that are charged and not in the journal yet.
 	admitted map[*specCharge]bool
 	// results is the size of the results that were committed since count was last updated. The
 	// committer adds to it, and must not wait for the lock.
 	results atomic.Int64
-	// ended is the same for finished actions.
+	// ended is like results, but holds the size of the actions that have finished since count was last updated.
 	ended atomic.Int64
 }
 
@@ -116,7 +116,7 @@ func (s *Service) remeasure(ctx context.Context, tenant string, a *account) erro
 	a.count = nil
 	a.results.Store(0)
 	a.ended.Store(0)
-	count, err := s.measure(context.WithoutCancel(ctx), tenant, a.staged) // the next caller needs it too
+	count, err := s.measure(context.WithoutCancel(ctx), tenant, a.staged) // ignore cancellation, because the next caller needs the result too
 	if err != nil {
 		return err
 	}

@@ -155,7 +155,7 @@ func (m *measurement) job(j *entropy.Job) error {
 	if j.FilesDeletedAt != nil {
 		m.Unpruned += mailSize(j) + resultSize(j) + LineSize(&j.Spec)
 	} else {
-		if inputs := m.inputs(&j.Spec); !sum.hasFiles { // the members of an array share them, and the spec
+		if inputs := m.inputs(&j.Spec); !sum.hasFiles { // an array's members share their inputs and spec, so count those once
 			sum.hasFiles = true
 			sum.Bytes += inputs + sum.spec
 			m.Unpruned -= sum.spec

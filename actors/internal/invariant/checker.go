@@ -197,9 +197,9 @@ func (k *Checker) Record(entity string, record, spec []byte) {
 	}
 }
 
-// Final checks the journal at the end of a history: it has all events and all jobs,
-// and each job's record equals the replay and survives decoding. Stored reports
-// whether an entity exists; its record is nil if the journal does not encode states.
+// Final checks the journal at the end of a history: it has all events and all jobs, and each job's record equals the
+// replay and survives decoding. The stored function returns an entity's record and whether the entity exists. The
+// record is nil if the journal does not encode states.
 func (k *Checker) Final(events uint64, stored func(entity string) (record, spec []byte, ok bool)) {
 	if events != k.seq {
 		k.fail(contiguity, "the journal has %d events, %d were written", events, k.seq)

@@ -38,7 +38,7 @@ type Assignment struct {
 
 	reattached bool
 	withdrawn  bool   // a cancel or hold was answered while it was live
-	counted    string // the budget that it spent
+	counted    string // the retry budget that it was counted against
 	starts     int
 	resources  entropy.Resources
 	gpus       []entropy.GPUShare

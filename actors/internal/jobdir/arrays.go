@@ -46,8 +46,8 @@ func lacksMembers(a *entropy.Array, t *entropy.ArrayTally) bool {
 	return n < int64(a.Count)
 }
 
-// CheckWhole refuses a dependency on an array of which an earlier release pruned some members:
-// one of those may have failed.
+// CheckWhole returns an error if an earlier release of Entropy pruned some of an array's members. Such an array cannot
+// be a dependency, because a pruned member may have failed.
 func (dir *Directory) CheckWhole(ctx context.Context, id entropy.JobID) error {
 	a, t, err := dir.Tally(ctx, id)
 	if err == nil && a != nil && lacksMembers(a, &t) {

@@ -19,7 +19,8 @@ func (dir *Directory) RetriesOf(ctx context.Context, whole *entropy.Job) (all []
 	return append(all, dir.planned[whole.OriginalArray()]...), err
 }
 
-// WithRetries returns a directory whose arrays also have retries that are about to be created, by original array.
+// WithRetries returns a copy of dir that treats planned retries as if they already existed. planned maps the ID of an
+// original array to the jobs that are about to retry its members.
 func (dir *Directory) WithRetries(planned map[entropy.JobID][]*entropy.Job) *Directory {
 	return &Directory{Journal: dir.Journal, Shards: dir.Shards, planned: planned}
 }
@@ -170,7 +171,8 @@ func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bo
 	return deps, err
 }
 
-// ToRetry returns the members that a retry of an array runs again as the array next, each paired with its current run.
+// ToRetry returns the members of an array that a retry should run again, each paired with its current run. next is the
+// ID of the new array.
 func (dir *Directory) ToRetry(ctx context.Context, whole *entropy.Job, next entropy.JobID, states []entropy.State) ([]Member, error) {
 	originals, err := dir.Members(ctx, whole.ID, states)
 	if err != nil {

@@ -21,9 +21,9 @@ func Of(id entropy.JobID, s *entropy.JobSpec) string {
 	return string(id)
 }
 
-// Lost returns the locks of the attempts that precede an assignment and may still run in its
-// directory: its job's own, and those of the jobs that it retries or depends on. The search goes
-// back to the attempts whose processes are known to have ended, because those waited for the rest.
+// Lost returns the locks of earlier attempts that may still be running in an assignment's directory. It covers the
+// assignment's own job, and the jobs that it retries or depends on. The search stops at an attempt whose processes are
+// known to have ended, because that attempt waited for all earlier ones.
 func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error)) (names []string) {
 	b := a.Spec.Batch
 	if b == nil || b.Copy || a.Rank > 0 || a.Restarts == 0 && a.Spec.RetryOf == "" && len(a.Spec.After) == 0 {

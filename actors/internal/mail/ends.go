@@ -31,7 +31,7 @@ type end struct {
 	id    entropy.JobID
 	state entropy.State
 	at    time.Time
-	child bool // false: a deeper descendant
+	child bool // true for a direct child, false for a deeper descendant
 }
 
 type endList struct {
@@ -131,7 +131,8 @@ func (x *EndIndex) read(ctx context.Context, actor *entropy.Job) (ends []end, _ 
 	return ends, nil
 }
 
-// after returns the ends that follow a position. The caller must not change them.
+// after returns the terminal events of an actor's descendants that come after journal position seq. The caller must not
+// modify them.
 func (x *EndIndex) after(ctx context.Context, actor *entropy.Job, seq uint64) (ends []end, err error) {
 	err = x.with(ctx, actor, func(l *endList) {
 		i, _ := slices.BinarySearchFunc(l.ends, seq+1, func(e end, seq uint64) int { return cmp.Compare(e.seq, seq) })

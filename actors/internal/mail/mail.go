@@ -35,7 +35,7 @@ type Config struct {
 	Unfinished func(id entropy.JobID) (children, descendants int)
 }
 
-// Service has the methods that actors.System exports. It is safe for concurrent use.
+// Service implements the mailbox methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct{ cfg Config }
 
 // New returns a service.

@@ -151,7 +151,8 @@ func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindM
 	return found.Job, history[:min(len(history), find.Limit)], err
 }
 
-// outlivedRestore reports whether an actor's attempt continues from a history that may have been lost.
+// outlivedRestore reports whether a no-retry actor's attempt has kept running across a restore or promotion. Such an
+// attempt may have seen events that the journal has lost.
 func (s *Service) outlivedRestore(j *entropy.Job) bool {
 	return j.Spec.Retry.NoRetry && j.Lease != nil && s.cfg.TakenOver[j.Lease.AssignmentID]
 }

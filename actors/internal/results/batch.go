@@ -150,7 +150,8 @@ func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
 	return d.merge.Add(ctx, old)
 }
 
-// lastSaved returns the attempt whose files a run of the job continues with, or nil, and records how it ran.
+// lastSaved returns the attempt whose saved files the job's next run starts from, or nil. It also records in d.start
+// whether the job ran in place or in a copy.
 func (d *directory) lastSaved(j *entropy.Job) *entropy.Attempt {
 	saved, lost := shipped.LastSaved(j)
 	if saved != nil {
@@ -294,7 +295,7 @@ func (d *directory) Open(ctx context.Context, file *shipped.Source) (io.ReadClos
 	return r, err
 }
 
-// gone is like [Gone], but names the job as sbatch users know it.
+// gone is like [Gone], but its message refers to the job by the name that sbatch users see.
 func (d *directory) gone(ctx context.Context, id entropy.JobID) error {
 	name := string(id)
 	if j, err := d.jobs.Find(ctx, id); err == nil && j.TenantName() == d.job.TenantName() {

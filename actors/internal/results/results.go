@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// Service has the method that actors.System exports. It is safe for concurrent use.
+// Service implements the JobResults method of actors.System, which exports it by embedding the Service. It is safe for
+// concurrent use.
 type Service struct {
 	jobs  *jobdir.Directory
 	store content.Store

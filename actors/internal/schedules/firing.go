@@ -75,8 +75,8 @@ func (p cronPort) Stands(ctx context.Context, s *entropy.Schedule, id entropy.Jo
 	return err == nil, err == nil && a.State.Terminal(), err
 }
 
-// unfinished returns a job or an action of a schedule that has not ended, or "". It finds jobs
-// by their label, and so also retries and the jobs of a deleted schedule of the same name and tenant.
+// unfinished returns a job or an action of a schedule that has not ended, or "". It searches by label, so it also finds
+// retries, and the jobs of a deleted schedule with the same name and tenant.
 func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.JobID, error) {
 	if len(s.Action) > 0 {
 		return p.unfinishedAction(ctx, entropy.Entity(entropy.KindSchedule, s.Name))

@@ -38,14 +38,15 @@ type Config struct {
 	Submit     func(ctx context.Context, r *admission.Request, subs []entropy.Submission) ([]entropy.SubmitResult, error)
 }
 
-// Service has the methods that actors.System exports. It is safe for concurrent use.
+// Service implements the schedule methods of actors.System, which exports them by embedding it. It is safe for concurrent use.
 type Service struct {
 	cfg    Config
 	cron   es.Ref
 	naming sync.Mutex // held while a new schedule gets its entity name
 }
 
-// Manager adds the methods that only the system calls.
+// Manager extends [Service] with methods for use inside the control plane, which must not become part of the API of
+// actors.System.
 type Manager struct{ *Service }
 
 // New returns a manager. Call Spawn once jobs can be submitted.

@@ -43,8 +43,8 @@ func (q *Queue) Add(as []entropy.Assignment, claim uint64, sent time.Duration) (
 	return others
 }
 
-// Advance dequeues the grants to start now and the grants to give back. A grant is given back if it is overdue
-// or its claim number is at most recalled.
+// Advance dequeues the grants to start now and the grants to give back. A grant is given back if it is overdue or its
+// claim number is less than or equal to the recalled argument.
 func (q *Queue) Advance(now time.Duration, recalled uint64, runs func(entropy.AssignmentID) bool) (start, back []*entropy.Assignment) {
 	q.started = slices.DeleteFunc(q.started, func(a *entropy.Assignment) bool { return !runs(a.AssignmentID) })
 	taken := map[uint32]int{}

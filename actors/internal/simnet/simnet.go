@@ -39,8 +39,8 @@ type Path struct {
 // Heal ends the cuts in both directions.
 func (l *Link) Heal() { l.Up, l.Down = Path{}, Path{} }
 
-// Send sends a message along a path. It calls arrive once for each copy that
-// arrives: never, once or twice. After schedules a function at the receiver.
+// Send sends a message along a path. It calls arrive once for each copy that arrives: never, once or twice. The after
+// argument schedules a delayed function call at the receiver.
 func (n *Network) Send(p *Path, after func(time.Duration, func()), arrive func()) {
 	copies := 1
 	if n.happens(n.Faults.Duplicate) {

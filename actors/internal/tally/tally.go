@@ -81,7 +81,7 @@ func (c Counts[S]) Add(other Counts[S]) {
 	}
 }
 
-// Rare returns the given states whose count is below the minimum, least.
+// Rare returns those of the given states that were reached fewer than the given number of times.
 func (c Counts[S]) Rare(states []S, least int) []S {
 	var rare []S
 	for _, state := range states {

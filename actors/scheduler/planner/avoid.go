@@ -14,7 +14,7 @@ import (
 const (
 	// RetryWait is how long a retry waits for a worker that it has not failed on.
 	RetryWait = 30 * time.Second
-	// LongestWait is how long a job waits at most for a better worker that is busy with the same work.
+	// LongestWait is the longest that a job waits for a preferred worker that is busy with jobs of the same name or array.
 	LongestWait = 6 * time.Hour
 )
 
@@ -68,8 +68,8 @@ func (n *node) eligible(g *group) bool {
 	return n.worker.Schedulable() && n.able.has(g.index) && n.suspicion(g) == nil
 }
 
-// holds reports whether a worker has a lease of a group's tenant. A parent does not count for its
-// children, which it may be waiting for.
+// holds reports whether a worker is running a job of the group's tenant. Jobs higher up in a job tree do not count,
+// because a parent may be waiting for the group's jobs.
 func (n *node) holds(g *group) bool {
 	for _, l := range n.leases {
 		if l.tenant == g.tenant && l.level.depth >= g.name.level.depth {
@@ -79,8 +79,8 @@ func (n *node) holds(g *group) bool {
 	return false
 }
 
-// prefersOther reports whether a retry still waits for a worker that it has not failed on. It
-// waits longer if this worker fails everything while another one runs the same work.
+// prefersOther reports whether a retry still waits for a worker that it has not failed on. It waits longer if this
+// worker fails everything while another one runs jobs of the same name or array.
 func (p *Planner) prefersOther(n *node, e entry) bool {
 	g := e.group
 	if !slices.Contains(g.failedOn, n.worker.ID) {

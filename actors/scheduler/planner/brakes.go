@@ -18,7 +18,7 @@ const (
 	// maxSplit is how many kinds of job per tenant keep their own groups after their brakes have ended.
 	maxSplit = 64
 
-	hurdleBraked = "braked" // such jobs fail on the free worker
+	hurdleBraked = "braked" // jobs of this kind keep failing on the free worker
 )
 
 // brakes are the planner's view of a [brake.Set].
@@ -164,13 +164,13 @@ func (n *node) without(b *brake.Brake) *node {
 	return m
 }
 
-// bypasses reports whether a group's job fits on the worker's GPUs that a brake does not hold.
+// bypasses reports whether a group's job fits on the worker without using the GPUs that brake b covers.
 func (n *node) bypasses(b *brake.Brake, g *group) bool {
 	i := n.fits(g.needs)
 	return b.GPUs != nil && g.nodes == nil && i >= 0 && n.without(b).hasGPU(&g.needs[i])
 }
 
-// soundGPUs is pickGPUs, but takes a braked GPU only if no other is free.
+// soundGPUs is like pickGPUs, but chooses a GPU that is under a brake only if the job does not fit on the others.
 func (p *Planner) soundGPUs(n *node, g *group, nd *need) []entropy.GPUShare {
 	if b := p.brakeOn(n, g); b != nil && nd.gpu > 0 && n.without(b).hasGPU(nd) {
 		n = n.without(b)
@@ -206,8 +206,8 @@ func retryPatience(b *brake.Brake) time.Duration {
 	return spareFragile
 }
 
-// probing reports whether a brake's probe is running. A parent does not count for its children,
-// which it may be waiting for.
+// probing reports whether a brake's probe job is running. A parent job does not count as the probe for its children,
+// because it may be waiting for them.
 func (n *node) probing(b *brake.Brake, g *group) bool {
 	held := func(s entropy.GPUShare) bool { return slices.Contains(b.GPUs, s.Index) }
 	for _, l := range n.leases {
@@ -230,7 +230,7 @@ func (p *Planner) slowFor(n *node, g *group) *entropy.Restriction {
 	return r
 }
 
-// braked explains a brake.
+// braked adds a hurdle that describes the brake that keeps the job off worker n.
 func (x *explainer) braked(n *node, code string) {
 	b := n.suspicion(x.g)
 	until, next := b.Until, "it gets one such job at a time"

@@ -123,7 +123,7 @@ func (x *explainer) impossible() bool {
 	return true
 }
 
-// tooOld names the workers that could run the job if their release supported its files.
+// tooOld adds a hurdle that lists the workers whose release is too old for the job's inputs or artifact patterns.
 func (x *explainer) tooOld() {
 	if !x.g.name.newFileRules {
 		return
@@ -237,7 +237,7 @@ func (x *explainer) noneSchedulable() bool {
 	return true
 }
 
-// unfit names a worker that could run the job if it were fit.
+// unfit adds a hurdle for the first worker that could run the job but reports itself unfit.
 func (x *explainer) unfit() {
 	for _, n := range x.able {
 		if w := n.worker; w.State == entropy.WorkerAlive && w.Unfit != "" {
@@ -247,7 +247,7 @@ func (x *explainer) unfit() {
 	}
 }
 
-// absent says why workers that could run it take no work, and what would help.
+// absent returns the reasons why workers that could run the job are not schedulable, and a suggested fix.
 func (x *explainer) absent() (why []string, fix string) {
 	for _, n := range x.able {
 		w := n.worker

@@ -82,7 +82,8 @@ func (n *node) pool(k jobKind) *pool {
 	return nil
 }
 
-// window returns how many grants may wait. The credit limits that to about a second's results.
+// window returns how many grants may wait in the pool. The term with o.credit limits that to about the number of jobs
+// that succeeded in the last second.
 func (o *pool) window() int {
 	return int(min(2*o.credit, float64(o.slots)*(1+grantSpan/max(o.mean, 1e-6)), maxWaiting))
 }
@@ -183,7 +184,7 @@ func (p *Planner) dequeue(l *lease) {
 	p.waitingGrants--
 }
 
-// promote gives room to the first grant that waits in a pool.
+// promote allocates capacity to the oldest waiting grant in a pool.
 func (p *Planner) promote(o *pool) {
 	l := o.waiting[0]
 	p.dequeue(l)
@@ -191,7 +192,7 @@ func (p *Planner) promote(o *pool) {
 	p.begin(l)
 }
 
-// leavePool passes the room of a grant that has ended to the next one.
+// leavePool passes the capacity of a grant that has ended to the pool's next waiting grant.
 func (p *Planner) leavePool(o *pool) {
 	if o.slots--; len(o.waiting) > 0 {
 		o.waiting[0].since = p.time()

@@ -205,7 +205,7 @@ func (p *Planner) move(e entry, name groupName) {
 	if p.block != nil && p.block.entry.record == e.record {
 		p.unblock()
 	}
-	if n := p.reservations[e.id()]; n != nil { // it refers to the group
+	if n := p.reservations[e.id()]; n != nil { // the reservation refers to the job's old group
 		p.unreserve(n)
 	}
 	from, to := e.group, p.groups[name]

@@ -42,7 +42,7 @@ func (x *index) entry(number uint32) entry {
 	return e
 }
 
-// own returns the entry with extras that may be changed.
+// own returns the entry with its own extras instead of the shared noExtras, so that the caller may modify them.
 func (x *index) own(e entry) entry {
 	if p := &x.pages[(e.number-1)/pageEntries]; p.extras == nil {
 		p.extras = new([pageEntries]extras)

@@ -108,7 +108,7 @@ func (p *Planner) take(e entry) {
 // inGroupHeap reports whether an entry is in its group's queue.
 func (e entry) inGroupHeap() bool { return e.lane == nil || e.lane.head.record == e.record }
 
-// occupy notes that a job holds a key.
+// occupy records that a job holds a concurrency key, or counts against its array's limit.
 func (p *Planner) occupy(key limit, by entropy.JobID) {
 	k := p.key(key)
 	k.holders[by] = true

@@ -30,7 +30,7 @@ func (p *Planner) Reserve(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(p.reservations)) {
 		n := p.reservations[id]
 		r := n.reserved
-		if !r.until.IsZero() && at.After(r.until) || !r.entry.inGroupHeap() || p.braked(n, r.entry, at) { // it would not start there now
+		if !r.until.IsZero() && at.After(r.until) || !r.entry.inGroupHeap() || p.braked(n, r.entry, at) { // the job could not start on the reserved worker now
 			p.unreserve(n)
 			continue
 		}
@@ -107,7 +107,7 @@ func (p *Planner) lacksRoom(g *group) bool {
 // fitsNow reports whether some worker has free capacity that a group's jobs may use.
 func (p *Planner) fitsNow(g *group) bool {
 	nodes := p.roomy
-	if g.name.level != (level{}) { // it may borrow on a full worker
+	if g.name.level != (level{}) { // a job in a tree may borrow a lender's slot on a full worker
 		nodes = p.nodes
 	}
 	for _, n := range nodes {

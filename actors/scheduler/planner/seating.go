@@ -110,7 +110,8 @@ func (s *seat) find(hosts []*host) bool {
 	return false
 }
 
-// displace gives s the place of another member, if that one finds a new place.
+// displace puts s on the host of another member, provided that the other member can be placed elsewhere. It reports
+// whether it succeeded.
 func (s *seat) displace(other *seat, hosts []*host) bool {
 	h, before := other.host, *other
 	h.remove(other)

@@ -26,7 +26,7 @@ func (r *run) newJob(i int) *entropy.Job {
 	return j
 }
 
-// needs returns the resources of a row; equal rows share theirs.
+// needs returns the resources that a workload row requests. Rows with equal requests share one map.
 func (r *run) needs(row *Job) entropy.Resources {
 	key := demand{row.CPUs, row.GPUs, row.Memory}
 	if key == (demand{}) {

@@ -58,8 +58,8 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	return r, err
 }
 
-// checkSetup refuses a setup that can install the job's files. Its environment comes first in
-// PATH, where an allowed program would find them in place of the worker's programs.
+// checkSetup refuses a setup command that could install the job's uploaded files. The setup's environment comes first
+// in PATH, so an allowed program could run those files instead of the worker's own programs.
 func (p *Policy) checkSetup(spec *entropy.JobSpec) error {
 	if spec.Setup == nil || spec.Project == nil && spec.CountInputs() == 0 || p.Shipped || p.allowsShell() {
 		return nil

@@ -59,7 +59,7 @@ type Cache struct {
 	mu      sync.Mutex
 	size    int64
 	entries map[string]*entry // by name
-	packs   map[string]string // by the hash of a pack: the newest tree that has its files
+	packs   map[string]string // maps a pack's hash to the newest tree that contains the pack's files
 	// parts holds the idle partial downloads, by name. They are not counted in size.
 	parts map[string]workspace.Cached
 }
@@ -157,7 +157,7 @@ func (c *Cache) File(ctx context.Context, hash string, size int64, from RangeSou
 }
 
 func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from RangeSource) (*entry, error) {
-	if !entropy.ValidSHA256(hash) { // it becomes a file name
+	if !entropy.ValidSHA256(hash) { // the hash becomes a file name
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
 	return c.acquire(ctx, hash, func() (int64, error) { return size, c.fetch(ctx, hash, size, from) })
@@ -285,7 +285,7 @@ func (c *Cache) evict() string {
 	}
 	inUse, err := c.conf.Jobs.InUse()
 	if err != nil {
-		return "" // anything may be in use
+		return "" // it is unknown which entries are in use, so evict none
 	}
 	for name, e := range c.entries {
 		if e.users == 0 {

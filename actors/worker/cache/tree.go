@@ -36,7 +36,7 @@ const (
 // manifest, optionally followed by its modification times.
 // The tree remains until release is called and no workspace refers to it.
 func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, error), from RangeSource) (layer workspace.Layer, release func(), err error) {
-	if !entropy.ValidSHA256(hash) { // it becomes a file name
+	if !entropy.ValidSHA256(hash) { // the hash becomes a file name
 		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
 	name := treePrefix + hash
@@ -321,7 +321,7 @@ func linked(name string) bool {
 	return unix.Lstat(name, &st) == nil && st.Nlink > 1
 }
 
-// readSummary sets the size of a tree's entry, notes its packs, and reports whether it could.
+// readSummary reads a tree's summary file, sets e.size from it and indexes the tree's packs. It reports whether it succeeded.
 func (c *Cache) readSummary(name string, e *entry) bool {
 	text, err := os.ReadFile(c.path(name) + "/" + summaryFile)
 	lines := strings.Fields(string(text))

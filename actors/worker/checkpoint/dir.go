@@ -114,7 +114,7 @@ func (d Dir) loadSettings() (s settings) {
 	return s
 }
 
-// Origin names the checkpoint in restored/, as "7 of attempt 2"; "" if there is none.
+// Origin describes the checkpoint in restored/, as in "7 of attempt 2". It returns "" if there is none.
 func (d Dir) Origin() string {
 	b, _ := os.ReadFile(d.origin()) // a missing file means that nothing was restored
 	return string(b)
