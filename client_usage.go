@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Usage returns the resource use of a period. A user gets only that of their tenant.
+// Usage returns the resource usage over a period. A user sees only the usage of their own tenant.
 func (c *Client) Usage(ctx context.Context, q UsageQuery) (UsageReport, error) {
 	query := url.Values{}
 	for key, value := range map[string]string{"by": q.By, "tenant": q.Tenant} {

@@ -29,9 +29,9 @@ func (c *Client) Register(ctx context.Context, r Registration) (Registered, erro
 	return reply, err
 }
 
-// CheckWorker has the control plane run a test job on the calling worker, and returns the job's
-// current state. Calls during one registration share the job. It is canceled if the worker is
-// busy or takes no jobs. The error is CodeConflict unless the worker is connected from host.
+// CheckWorker has the control plane run a test job on the calling worker, and returns the job's current state. All
+// calls return the same job until the worker registers again. The job is canceled if the worker is busy or takes no
+// jobs. The error is CodeConflict unless the worker is connected from host.
 func (c *Client) CheckWorker(ctx context.Context, host WorkerHost) (Explanation, error) {
 	var reply Explanation
 	err := c.worker(ctx, "check", host, &reply, 0)
@@ -232,7 +232,8 @@ func (c *Client) StageArtifacts(ctx context.Context, job JobID, a AssignmentID, 
 	return reply.SHA256, err
 }
 
-// upload sends r, whose length is size or, if size is negative, unknown. It decodes the response into out, if not nil.
+// upload sends r as a request body of the given size; a negative size means unknown. If out is not nil, the response is
+// decoded into it.
 func (c *Client) upload(ctx context.Context, path string, query url.Values, size int64, r io.Reader, out any) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watch := newStallWatch(c.conf.StallTimeout, cancel)
@@ -325,7 +326,7 @@ func (w *watchedReader) detach() {
 	w.mu.Unlock()
 }
 
-// watchedBody is the body of a download under a stallWatch.
+// watchedBody is a download body monitored by a stallWatch.
 type watchedBody struct {
 	io.ReadCloser
 	watch *stallWatch

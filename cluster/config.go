@@ -16,8 +16,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Profile sets how quickly gossip detects failures. The times below run from killing a process to the event at its
-// peers, as measured with 5 nodes; see docs/reference/benchmarks.md.
+// Profile sets how quickly gossip detects failures. The times below are from killing a process until its peers report
+// the failure, as measured with 5 nodes; see docs/reference/benchmarks.md.
 type Profile string
 
 // The profiles.
@@ -167,7 +167,7 @@ func (c *Config) memberlist(name string, d *delegate) (*memberlist.Config, error
 	m.Name, m.BindAddr, m.Label, m.Transport = name, host, c.ClusterID, c.Transport
 	m.Delegate, m.Events, m.Alive, m.Ping = d, d, d, d
 	m.DeadNodeReclaimTime = 10 * time.Second
-	m.EnableCompression = false                                      // it costs more time than the few bytes are worth
+	m.EnableCompression = false                                      // compression costs time and saves only a few bytes
 	m.LogOutput, m.Logger = nil, log.New(&logLines{c.Logger}, "", 0) //nolint:forbidigo // memberlist requires a log.Logger; it forwards to slog
 	return m, nil
 }

@@ -54,7 +54,7 @@ func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.put(n, false) }
 func (d *delegate) put(n *memberlist.Node, gone bool) {
 	said, err := decode(n.Meta)
 	if err != nil && !gone {
-		return // NotifyAlive has refused it
+		return // NotifyAlive has already rejected this node
 	}
 	d.box.put(sighting{instance: n.Name, meta: said, address: n.Address(), gone: gone})
 }

@@ -22,7 +22,7 @@ import (
 // fabricNet is a network of loopback sockets that tests can partition.
 type fabricNet struct {
 	mu    sync.Mutex
-	cuts  map[[2]int]bool // from port, to port
+	cuts  map[[2]int]bool // the cut links, keyed by source and destination port
 	bytes atomic.Int64    // total written by all nodes
 }
 
@@ -38,7 +38,7 @@ func portOf(address string) int {
 	return n
 }
 
-// transport opens a socket of the network.
+// transport opens a socket on the test network.
 func (n *fabricNet) transport(t *testing.T) *cutTransport {
 	t.Helper()
 	nt, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{"127.0.0.1"}, Logger: log.New(io.Discard, "", 0)})

@@ -16,7 +16,7 @@ type mailbox struct {
 
 func newMailbox() *mailbox { return &mailbox{ready: make(chan struct{}, 1)} }
 
-// put never blocks.
+// put adds a notification to the queue. It never blocks.
 func (m *mailbox) put(s sighting) {
 	m.mu.Lock()
 	m.items = append(m.items, s)

@@ -163,7 +163,7 @@ func (m *Membership) joinOne(addresses []string) error {
 	return err
 }
 
-// Nudge makes the rejoin loop try now, for when an address has just been learned.
+// Nudge triggers an immediate attempt to join missing nodes. Call it after learning a new address.
 func (m *Membership) Nudge() { retry.Wake(m.nudge) }
 
 // Members returns the live and departed members, including this node. Control planes come first, and then members are

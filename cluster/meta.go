@@ -10,7 +10,7 @@ import (
 
 // Node is the metadata that a node gossips about itself. Its encoding must fit in 512 bytes.
 type Node struct {
-	// ID names the node's data directory. Required, as is Role.
+	// ID identifies the node's data directory. ID and Role are required.
 	ID   string `json:"i"`
 	Name string `json:"n,omitempty"` // the worker's name, unique in the cluster
 	Role string `json:"r"`           // "control" or "worker"

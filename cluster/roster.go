@@ -31,8 +31,7 @@ const (
 	absentFor  = 24 * time.Hour
 )
 
-// roster is the list of members, alive or not, by instance. It is pure: time
-// comes as an argument.
+// roster tracks live and departed members by memberlist instance. It does no I/O and reads no clock; callers pass in the time.
 type roster struct {
 	members map[string]*entropy.Member
 	leaving map[string]bool

@@ -33,7 +33,7 @@ func TestRoster(t *testing.T) {
 		{"b1", "b", true, false, "failed"},
 		{"b1", "b", true, false, ""},
 		{"b2", "b", false, false, "alive"},
-		{"b2", "b", false, true, ""}, // it says that it will leave
+		{"b2", "b", false, true, ""}, // the node announces that it will leave
 		{"b2", "b", true, false, "left"},
 		{"zz", "z", true, false, ""}, // never seen
 	} {

@@ -54,7 +54,7 @@ func TestOtherSystems(t *testing.T) {
 	}
 }
 
-// listedPackage is what go list says of a package.
+// listedPackage holds the output of go list for one package.
 type listedPackage struct {
 	ImportPath, Dir string
 	GoFiles         []string

@@ -14,7 +14,7 @@ const countingJob = `sh -ec 'cd $ENTROPY_CHECKPOINT_DIR; cp restored/log all || 
 	done
 	[ "$(grep -v start all)" = "$(seq $n)" ]; echo "intact after $(grep -c start all) starts"'`
 
-// Two machines with their own kernels go through set-up, a shutdown and a power cut of each.
+// Two virtual machines are set up, and each must then survive a shutdown and a power cut.
 func TestGuestsSurviveShutdownsAndCuts(t *testing.T) {
 	if os.Getenv("ENTROPY_TEST_SOAK") == "" {
 		t.Skip("make soak runs it")

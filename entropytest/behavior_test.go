@@ -277,7 +277,7 @@ func progressAndOutput(t *testing.T, serve serveFunc) {
 	call := must(work.Start(ctx, lab, ""))
 	j := must(call.Job(ctx))
 	for tick := time.Tick(10 * time.Millisecond); j.Progress == nil; j = must(call.Job(ctx)) {
-		<-tick // progress has no event
+		<-tick // poll, because progress updates produce no event
 	}
 	equal(t, "the progress", j.Progress.Note, "half")
 	equal(t, "the output of a running handler", string(must(lab.Log(ctx, entropy.LogQuery{JobID: j.ID, Stream: "stdout"})).Data), "")
@@ -380,7 +380,7 @@ func schedule(t *testing.T, serve serveFunc) {
 	equal(t, "the state", must(entropy.Attach(lab, fired.ID).Wait(ctx)).State, entropy.Succeeded)
 }
 
-// manyCalls waits for more jobs than one request can name.
+// manyCalls waits for more jobs than one request can list.
 func manyCalls(t *testing.T, serve serveFunc) {
 	lab := serve(t, work.Handle(echo))
 	calls, done := must(work.StartAll(t.Context(), lab, make([]string, entropy.MaxBatch+1))), 0

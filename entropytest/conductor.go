@@ -20,7 +20,8 @@ type conductor struct {
 
 func newConductor() *conductor { return &conductor{pending: make(map[*func()]bool)} }
 
-// Enter lets every goroutine run at once. A call that waits for an answer keeps the timers alive.
+// Enter never blocks, so all goroutines run concurrently. The function that it returns keeps c, and thus its timers,
+// alive while a call waits for an answer.
 func (c *conductor) Enter() (wait func()) { return func() { runtime.KeepAlive(c) } }
 
 // Deliver does nothing.

@@ -22,7 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// run is one assignment at the worker of [Serve]. It implements [job.Files].
+// run is the execution of one assignment by the worker that [Serve] starts. It implements [job.Files].
 type run struct {
 	entropy.Assignment
 	worker         *worker
@@ -168,7 +168,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// uploadLog stores a log. A real worker, too, does so only after the handler has returned.
+// uploadLog uploads one output stream. Like a real worker, it does so only after the handler has returned.
 func (r *run) uploadLog(ctx context.Context, stream string, o *output) (err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -90,7 +90,7 @@ func (w *worker) claim(ctx context.Context) {
 		for _, a := range reply.Assignments {
 			r := &run{Assignment: a, worker: w, attempt: handler.NewAttempt()}
 			w.mu.Lock()
-			w.running[a.AssignmentID] = r // before the ACK, after which a stop may come
+			w.running[a.AssignmentID] = r // register before the ACK, because a stop directive may follow it
 			w.mu.Unlock()
 			w.goroutines.Go(func() {
 				w.failed(ctx, r.execute(ctx))

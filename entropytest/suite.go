@@ -117,7 +117,7 @@ func (s *suite) wantState(id entropy.JobID, want entropy.State) *entropy.Job {
 	return j
 }
 
-// ended waits for the job to end and fails the test unless its state is want.
+// ended waits for the job to end and fails the test unless it ends in the expected state.
 func (s *suite) ended(id entropy.JobID, want entropy.State) *entropy.Job {
 	s.Helper()
 	done, err := s.Service.Wait(s.ctx, []entropy.JobID{id}, waitTimeout)
@@ -146,7 +146,7 @@ func (s *suite) node(name entropy.WorkerID) *node {
 	return n
 }
 
-// claim sends the next claim and waits up to wait for assignments.
+// claim sends the next claim and waits up to the given duration for assignments.
 func (n *node) claim(want int, wait time.Duration) []entropy.Assignment {
 	n.Helper()
 	n.seq++
@@ -182,7 +182,7 @@ func (n *node) ack(a entropy.Assignment) {
 	}
 }
 
-// completion returns a completion of a with this outcome.
+// completion returns a completion for the assignment with the given outcome.
 func (n *node) completion(a entropy.Assignment, outcome entropy.Outcome) entropy.Completion {
 	n.completions++
 	now := time.Now().UTC().Truncate(time.Millisecond)

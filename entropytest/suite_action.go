@@ -109,7 +109,7 @@ func (s *suite) listsActions(foo, bar entropy.ActionID) {
 // proves A-4: canceling an unaccepted action is immediate and idempotent, and each change is recorded as an event
 func testActionCancel(s *suite) {
 	s.request(`{"id":"a","event_type":"action.requested","correlation_id":"c-1","attrs":{"command":"notify"}}`)
-	for range 2 { // the second is harmless
+	for range 2 { // repeating the call is harmless
 		info, err := s.Service.SetAction(s.ctx, "a", entropy.ActionCancel, entropy.Operation{Reason: "never mind"})
 		s.must(err)
 		if info.State != entropy.ActionCanceled || info.Message != "never mind" || info.FinishedAt == nil {

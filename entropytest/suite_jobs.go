@@ -53,7 +53,7 @@ func testSubmitIdempotent(s *suite) {
 	}
 }
 
-// orNil returns e as an error that is nil when e is.
+// orNil converts e to an error. It returns a nil interface if e is a nil pointer.
 func orNil(e *entropy.Error) error {
 	if e == nil {
 		return nil

@@ -48,7 +48,7 @@ func testNumbers(s *suite) {
 	}
 	s.wantListed(entropy.JobFilter{Number: last + 1})
 
-	// A repeated submission keeps its number, and the API does not take a number for an ID.
+	// A repeated submission keeps its number, and the API does not accept a job number in place of an ID.
 	_, err := s.Service.Submit(s.ctx, []entropy.Submission{{ID: first.ID, Spec: once()}})
 	s.must(err)
 	if again := s.job(first.ID).Number; again != first.Number {

@@ -54,7 +54,7 @@ func testSchedules(s *suite) {
 func testScheduleModes(s *suite) {
 	_, err := s.Service.CreateSchedule(s.ctx, yearly("s"), entropy.Operation{})
 	s.must(err)
-	for range 2 { // the second is harmless
+	for range 2 { // repeating the call is harmless
 		info, err := s.Service.SetSchedule(s.ctx, "s", entropy.SchedulePause, entropy.Operation{Reason: "moving house"})
 		s.must(err)
 		if !info.Paused || info.Reason != "moving house" || len(info.Next) != 0 {

@@ -70,7 +70,8 @@ func (p *plain) publish(subject, body string) {
 	p.send("PUB %s %d\r\n%s\r\n", subject, len(body), body)
 }
 
-// next returns the next message, or the server's error in refused.
+// next returns the next message's subject and body. If the server sends an error instead, it returns the error text as
+// the third result.
 func (p *plain) next() (subject, body, refused string) {
 	p.t.Helper()
 	for {

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-// actorKeys, in a worker's data directory, holds the client certificates of running handlers.
+// actorKeys is the subdirectory of a worker's data directory that holds the client certificates of running handlers.
 const actorKeys = "actor-keys"
 
 type actorClientKey struct{}
@@ -22,7 +22,7 @@ func (c *WorkerConfig) withActorClients(servers func() string) map[string]worker
 	all := make(map[string]worker.Handler, len(c.Handlers))
 	for name, handle := range c.Handlers {
 		if handle == nil {
-			all[name] = nil // the worker refuses it
+			all[name] = nil // keep the nil handler, so that the worker rejects it
 			continue
 		}
 		all[name] = func(ctx context.Context, run *worker.Run) (any, error) {

@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// admissionRoles are the callers. The job is always for the tenant of the owner.
+// admissionRoles lists the callers under test. Each one tries to create a job in the tenant of the user "owner".
 var admissionRoles = []entropy.TokenSpec{
 	{Name: "owner", Level: entropy.RoleUser, Tenant: "blue"}, {Name: "colleague", Level: entropy.RoleUser, Tenant: "blue"},
 	{Name: "stranger", Level: entropy.RoleUser, Tenant: "red"}, {Name: "viewer", Level: entropy.RoleViewer, Tenant: "blue"},
@@ -343,7 +343,7 @@ func limit(to entropy.TenantPolicy) func(*admissionLab) {
 	}
 }
 
-// admissionCase is one role that tries one way.
+// admissionCase is a test case in which one role tries one way to create a job.
 type admissionCase struct {
 	ctx    context.Context
 	way    *admissionWay

@@ -107,7 +107,7 @@ func (l *LedgerConfig) Validate() error {
 // notifiedFile holds the time up to which the notifications of ended jobs were requested.
 const notifiedFile = "notified"
 
-// openAnalysis opens the analysis, the notifier and the activity watcher. All tap the journal.
+// openAnalysis opens the analysis engine, the notifier and the activity watcher. All three subscribe to the journal's commits.
 func (c *Control) openAnalysis(ctx context.Context) (err error) {
 	cfg := &c.cfg
 	if c.notifier, err = notices.Open(c.journal, cfg.Executors.Notify, c.dir.Join(notifiedFile)); err != nil {
@@ -123,7 +123,7 @@ func (c *Control) openAnalysis(ctx context.Context) (err error) {
 		RemediesOptIn: cfg.Builtin != nil, // if the admin has limited the built-in commands, do not add any by default
 	}
 	if !cfg.Analyzer.Off {
-		settings, _ := cfg.Analyzer.settings() // OpenControl has validated them
+		settings, _ := cfg.Analyzer.settings() // OpenControl has already validated the settings
 		conf.Analyzer = &settings
 	}
 	c.analysis, err = analysis.Open(ctx, conf)

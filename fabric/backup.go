@@ -24,7 +24,7 @@ type BackupConfig struct {
 	Keep  int           // number of backups to keep; 0 means 30, and a negative number keeps all
 	// KeyFile holds the key that encrypts the backups; "" means that they are not encrypted.
 	KeyFile string
-	// ScrubEvery is the interval between checks of all backups there; 0 means a week.
+	// ScrubEvery is the interval between integrity checks of all backups in the location; 0 means a week.
 	ScrubEvery time.Duration
 }
 
@@ -78,8 +78,8 @@ func Backup(ctx context.Context, dir, place string, keep int, version string, pr
 type BackupRequest struct {
 	Dir, Place, KeyFile, Version string
 	Keep                         int
-	// Init accepts a place that no longer has this directory's earlier backups. Otherwise
-	// that is an error, because its disk is probably not mounted.
+	// Init allows a backup location that no longer holds this directory's earlier backups. Without Init that is an
+	// error, because the location's disk is probably not mounted.
 	Init     bool
 	Repair   bool
 	Progress func(bytes int64)
@@ -99,12 +99,12 @@ func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
 		Keep: max(0, req.Keep), Version: req.Version, Repair: req.Repair, Progress: req.Progress, Now: time.Now})
 	noData := res.ClusterID == "" && entropy.ErrorCode(err) == entropy.CodeNotFound
 	if noData || errors.Is(err, context.Canceled) || errors.Is(err, backup.ErrLocked) {
-		return res, err // this says nothing about the directory's backups
+		return res, err // do not record these errors, which say nothing about the state of the backups
 	}
 	if !res.Verified {
 		r.LocationID = before
 	} else if req.Init && r.LocationID != before {
-		r.Damage, r.ScrubbedAt = "", nil // they described the old location
+		r.Damage, r.ScrubbedAt = "", nil // these fields described the old location
 	}
 	if err := r.save(req.Dir); err != nil {
 		res.Warnings = append(res.Warnings, "entropy status will not show this backup: "+err.Error())

@@ -29,11 +29,11 @@ type backupRecord struct {
 	LocationID string `json:"location_id,omitempty"`
 	Verified   string `json:"verified,omitempty"`  // name of the backup taken at At, if it was verified
 	ScrubDue   bool   `json:"scrub_due,omitempty"` // a backup has made the last scrub's result obsolete
-	Revision   int    `json:"revision"`            // orders two copies of a record without a clock
+	Revision   int    `json:"revision"`            // incremented on each save, to tell the newer of two copies without a clock
 }
 
-// loadBackupNote treats an unreadable note as empty: that must not stop backups, and the
-// status reports it.
+// loadBackupNote reads BackupFile. It treats an unreadable file as empty, so that backups continue; the status reports
+// the problem.
 func loadBackupNote(dir string) *backupNote {
 	n, err := note.Read[backupNote](dir, BackupFile)
 	if err != nil || n == nil {
@@ -75,7 +75,7 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 	conf.Lost = func(ctx context.Context, dir string, gone []string) ([]string, error) {
 		return retention.LostFiles(ctx, dir, JournalFile, gone)
 	}
-	pair, _ := plane.ReadRecord(conf.Dir) // a damaged record is no reason to have no backup
+	pair, _ := plane.ReadRecord(conf.Dir) // a damaged pair record must not prevent the backup
 	if pair != nil && !pair.Leads() {
 		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict,
 			"%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)

@@ -61,8 +61,8 @@ func (s *backupSchedule) run(ctx context.Context) {
 	}
 }
 
-// untilDue returns how long until an interval has passed since last. A time in the future
-// came from a wrong clock and counts as never.
+// untilDue returns the time remaining until the given interval has passed since *last. If *last is in the future, it
+// came from a wrong clock, and the task counts as never done.
 func (s *backupSchedule) untilDue(last *time.Time, every time.Duration) time.Duration {
 	if last == nil || last.After(s.now().Add(backupPoll)) {
 		return 0
@@ -74,7 +74,7 @@ func (s *backupSchedule) untilDue(last *time.Time, every time.Duration) time.Dur
 func (s *backupSchedule) step(ctx context.Context) error {
 	if s.rest <= 0 && s.untilDue(s.record().At, s.conf.Every) <= 0 {
 		keep := s.conf.Keep
-		// If BackupFile cannot be written, each restart takes a backup. Those must not rotate the others away.
+		// If BackupFile cannot be written, each restart takes a backup. Those extra backups must not push the older ones out.
 		if !s.made && !s.noteWritable() {
 			keep = 0
 		}
@@ -103,7 +103,7 @@ func (s *backupSchedule) step(ctx context.Context) error {
 	return nil
 }
 
-// backUp returns nil if it has made a verified backup.
+// backUp makes one backup. It returns nil only if the backup was verified.
 func (s *backupSchedule) backUp(ctx context.Context, keep int) error {
 	r := s.record()
 	res, err := r.take(ctx, backup.Config{Dir: s.dir, Place: s.conf.To, KeyFile: s.conf.KeyFile, Keep: max(0, keep), Version: s.version, Now: s.now})
@@ -128,7 +128,7 @@ func (s *backupSchedule) backUp(ctx context.Context, keep int) error {
 	return nil
 }
 
-// record returns the copy in memory, or the one in BackupFile if that is newer, as after a manual backup.
+// record returns the backup record from memory, or from BackupFile if that copy is newer, as it is after a manual backup.
 func (s *backupSchedule) record() *backupRecord {
 	r := loadBackupRecord(s.dir, s.conf.To)
 	if mine := s.latest.Load(); mine != nil && mine.Revision > r.Revision {

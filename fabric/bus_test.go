@@ -127,7 +127,7 @@ func TestJournalReachesTheBus(t *testing.T) {
 
 // proves H-4: if the bus's directory is wiped while the server runs, every journaled event is published again.
 func TestWipedBusIsRebuilt(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	dir := t.TempDir()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: dir})

@@ -28,7 +28,7 @@ func ask(t *testing.T, c *fabric.Control, id, attrs string) error {
 // proves: a for_each action runs once for each entity, survives a restart of the control plane, and collects
 // all replies. The output of each child action can be read.
 func TestOneActionForMany(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	gate := t.TempDir()
 	conf := fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{Local: &local.Config{Commands: map[string]local.Command{

@@ -43,7 +43,7 @@ func untilDone(t *testing.T, c *fabric.Control, id, executor string) entropy.Act
 	return a
 }
 
-// untilWaits waits until an action has been issued and its Waits method returns whom.
+// untilWaits waits until an action has been issued and its Waits method returns the given text.
 func untilWaits(t *testing.T, c *fabric.Control, id, whom string) {
 	t.Helper()
 	await.Until(t, "the action "+id+" waits "+whom, func() bool {

@@ -52,7 +52,7 @@ func TestConformanceInProcess(t *testing.T) {
 // The HTTP client passes the conformance suite too, with a separate key for each worker.
 // proves I-3, S-2
 func TestConformanceOverHTTP(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)

@@ -29,7 +29,7 @@ func (c *Control) loadHistory(ctx context.Context) {
 	workers, werr := c.journal.Workers(ctx)
 	for _, w := range workers {
 		page, err := c.journal.Events(ctx, entropy.EventFilter{Entity: entropy.Entity(entropy.KindWorker, string(w.ID)), Limit: historyJobs})
-		if err == nil && len(page.Events) < historyJobs { // otherwise its history starts now
+		if err == nil && len(page.Events) < historyJobs { // without all its events, the worker's history starts now
 			c.history.LoadWorker(w.ID, page.Events)
 		}
 	}

@@ -218,8 +218,8 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	for _, step := range []func(context.Context) error{
 		c.openStorage,
 		c.checkSuperseded,
-		c.openAnalysis, // adds the journal's last taps
-		c.openIdentity, // is the first to append
+		c.openAnalysis, // registers the last subscribers to the journal's commits
+		c.openIdentity, // the first step that appends to the journal
 		func(ctx context.Context) error { return c.openOrders(ctx, opened) },
 		c.startActors, // issues orders, and starts the clock of the leases
 		c.finishTakeover,
@@ -241,7 +241,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	return c, os.WriteFile(filepath.Join(cfg.DataDir, URLFile), []byte(c.URL()+"\n"), 0o644)
 }
 
-// servesTLS reports whether the API is encrypted, or why the settings are unsafe.
+// servesTLS reports whether the API uses TLS. It returns an error if the settings are unsafe.
 func (c *ControlConfig) servesTLS() (bool, error) {
 	secure := c.TLS || !c.Insecure && api.CheckListen(c.Listen, false, false) != nil
 	if err := api.CheckListen(c.Listen, secure, c.Insecure); err != nil {
@@ -258,7 +258,7 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 	return secure, nil
 }
 
-// lock takes the data directory, unless RunControl has.
+// lock locks the data directory, unless RunControl has already done so.
 func (c *Control) lock() (err error) {
 	if c.cfg.pair != nil {
 		c.dir = c.cfg.pair.dir
@@ -271,7 +271,8 @@ func (c *Control) lock() (err error) {
 	return refusePaired(c.cfg.DataDir)
 }
 
-// openStorage opens the journal with its first taps, the store, and their retention.
+// openStorage opens the journal and registers the first subscribers to its commits. It also opens the artifact store
+// and sets up retention for both.
 func (c *Control) openStorage(ctx context.Context) (err error) {
 	if err := c.lock(); err != nil {
 		return err

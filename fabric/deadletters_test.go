@@ -168,7 +168,7 @@ func TestStatusOfTheBus(t *testing.T) {
 // proves A-4 (bad input): a flood of malformed messages beyond the limit on dead letters does not block valid ones. The
 // excess is published on actions.dlq, with the original bytes.
 func TestRubbishWithoutEnd(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	if err := fabric.FillDeadLetters(c); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// loadedTTL is the lease in TestNoFalseLoss. The load lasts longer.
+// loadedTTL is the lease TTL in TestNoFalseLoss. The test's CPU load lasts longer than one lease.
 var loadedTTL = byTier(min(shortTTL, 15*time.Second), 15*time.Second)
 
 // Settings of the tests that take minutes; "make soak" raises them.
@@ -26,7 +26,7 @@ var (
 // proves L-4: a slow worker is not declared lost. The CPUs are oversubscribed twofold for longer than a lease. Even
 // with the fastest gossip profile, no worker becomes LOST, and each keeps running its job.
 func TestNoFalseLoss(t *testing.T) {
-	testenv.Integration(t) // it takes all processors from the other tests
+	testenv.Integration(t) // this test saturates all CPUs, which would starve other tests
 	l := newLab(t, loadedTTL, "PROFILE="+*profile)
 	var workers []*labWorker
 	for i := range 3 {

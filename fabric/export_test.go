@@ -77,7 +77,7 @@ func WorkerService(c *Control) entropy.WorkerService { return c.system }
 // Held returns why removal by age is suspended, or "" if it is not.
 func Held(c *Control) string { return c.retention.ClockDoubt() }
 
-// ReserveFile is the name of the reserve in a data directory.
+// ReserveFile is the name of the file that reserves disk space in a data directory.
 const ReserveFile = retention.ReserveFile
 
 // StoreOf returns the artifact store.

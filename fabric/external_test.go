@@ -140,7 +140,7 @@ func (o *outside) ended(n int) {
 // servers are killed and wiped while actions run. The executor's pending results still arrive, and every journaled
 // event is republished.
 func TestExternalClusterEndToEnd(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("three servers take their time")

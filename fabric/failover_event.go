@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 )
 
-// failoversFile lists the failovers that the next start must record. It is replicated, so it
-// has several if a plane failed between its takeover and that start.
+// failoversFile lists the failovers that the next start must record. It is replicated, so it can list several failovers
+// if a control plane failed between its takeover and that start.
 const failoversFile = "failovers.json"
 
 type notedFailover struct {

@@ -41,7 +41,8 @@ func (c *Control) lacksBusPort() bool {
 	return url != "" && c.cfg.Bus.URL == "" && c.cfg.Bus.Listen == "" && isFixed(":"+defaultBusPort) && !strings.HasSuffix(url, ":"+defaultBusPort)
 }
 
-// strandedWorkers names the live workers that might not follow a failover of the pair, or returns "".
+// strandedWorkers describes the live workers that might not reconnect after a failover of the pair. It returns "" if
+// there are none.
 func (c *Control) strandedWorkers(ctx context.Context) string {
 	workers, err := c.system.Workers(ctx)
 	if err != nil {

@@ -27,12 +27,12 @@ type follower struct {
 	host    string
 	seen    time.Time // time of its last report; zero if it sends none or has no complete copy yet
 
-	copied    standbyCopy // from its last request, without the pages
+	copied    standbyCopy // the standby's copy as described in its last request, without the pages
 	damage    error       // the most recent corruption found on this host
 	damagedAt time.Time
 }
 
-// damageTTL is how long damage on this host holds up replication before the next try.
+// damageTTL is how long replication is suspended after corrupt data is found on this host.
 const damageTTL = 30 * time.Second
 
 // damaged implements [backup.Checks.Damaged].

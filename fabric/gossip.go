@@ -181,7 +181,7 @@ func (w *workerGossip) rekeyed(keys identity.Keyring) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.members == nil {
-		return nil // open reads the keys from disk
+		return nil // gossip has not started, and reads the keys from disk when it does
 	}
 	if err := w.members.SetKeys(keys.Derive(identity.Gossip)); err != nil {
 		return err

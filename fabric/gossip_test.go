@@ -87,7 +87,7 @@ func (d *detections) times(of func(detection) time.Duration) string {
 // proves L-4, C-2: gossip detects a killed machine, so its worker is LOST and its job runs elsewhere long before the
 // lease expires. The lease is 15 s, or two minutes with the slower "wan" profile.
 func TestKillIsWitnessed(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	ttl, env := 15*time.Second, []string{"PROFILE=" + *profile}
 	if *profile == "wan" {
@@ -107,7 +107,7 @@ func TestKillIsWitnessed(t *testing.T) {
 		}
 	})
 	if len(found.all) < *deaths {
-		return // it has failed
+		return // the test has already failed
 	}
 	t.Logf("%s, %d kills: kill to LOST %s; to running elsewhere %s", *profile, *deaths,
 		found.times(func(d detection) time.Duration { return d.lost }), found.times(func(d detection) time.Duration { return d.moved }))

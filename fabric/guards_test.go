@@ -58,7 +58,7 @@ func TestFloodOfWrongLogins(t *testing.T) {
 			t.Fatal(files, err)
 		}
 		for _, name := range files {
-			if info, err := os.Stat(name); err == nil { // the log may be gone by now
+			if info, err := os.Stat(name); err == nil { // the write-ahead log may be gone by now
 				n += info.Size()
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// concrete fills the wildcards of a pattern.
+// concrete turns a route pattern into a request path by filling in its wildcards.
 func concrete(pattern string) string {
 	return strings.NewReplacer("{id}", "j1", "{number}", "1", "{name...}", "a/b.txt", "{name}", "w9", "{mode}", "drain", "{sha256}", strings.Repeat("ab", 32),
 		"{assignment}", "a1", "{stream}", "stdout").Replace(pattern)
@@ -135,7 +135,7 @@ func TestBadCredentials(t *testing.T) {
 	w.want(request{method: "GET", path: "/v1/status", token: a}, 200) // failures from an address do not lock out a valid token
 }
 
-// proves attack 30 in small: failed authentications are rate limited, and the table of addresses is bounded.
+// proves attack 30 at a small scale: failed authentications are rate limited, and the table of addresses is bounded.
 func TestFailedAuthenticationBucket(t *testing.T) {
 	w, _ := memoryWorld(t)
 	statuses := map[int]int{}
@@ -228,9 +228,9 @@ func TestRegistrationIdentity(t *testing.T) {
 	w.want(request{method: "POST", path: path, token: w.join, body: good, header: join("rubbish")}, 401)
 	w.want(request{method: "POST", path: path, token: w.join, body: good, header: join(w.admin)}, 401)
 	w.want(request{method: "POST", path: path, token: w.join, body: body(identity.Hash(w.key("w2"))), header: join(key)}, 403, "key_hash")
-	w.want(request{method: "POST", path: path, token: key, body: good}, 401) // not yet known
+	w.want(request{method: "POST", path: path, token: key, body: good}, 401) // the key is not registered yet
 	w.want(request{method: "POST", path: path, token: w.join, body: good, header: join(key)}, 200, `"worker_id":"w1"`, `"incarnation":1`)
-	w.want(request{method: "POST", path: path, token: key, body: good}, 200, `"incarnation":1`) // now it needs no join token
+	w.want(request{method: "POST", path: path, token: key, body: good}, 200, `"incarnation":1`) // a registered worker needs no join token
 	claim := `{"incarnation":1,"claim_seq":1,"want":1}`
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: key, body: claim}, 200)
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: w.join, body: claim, header: join(key)}, 403) // a join token can only register

@@ -76,7 +76,7 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 		page.Actions = []*entropy.Action{}
 	}
 	if who := entropy.PrincipalFrom(r.Context()); !redact.SeesAll(who) && who.Within() == "" {
-		for i, a := range page.Actions { // a summary omits the request, so any digest might cover environment variables
+		for i, a := range page.Actions { // hide every digest: a summary does not show whether the hashed request has environment variables
 			summary := *a
 			summary.Digest, page.Actions[i] = "", &summary
 		}

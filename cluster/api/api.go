@@ -45,7 +45,7 @@ type Config struct {
 	Tunnels Tunnels
 	// Actors serves mailboxes and signals; nil means 404.
 	Actors entropy.ActorService
-	// Batch prepares the jobs of sbatch; nil means 404.
+	// Batch prepares jobs for the sbatch command. If it is nil, its routes return 404.
 	Batch entropy.BatchService
 	// Tokens manages tokens and enrolls workers. If it is nil, those routes are disabled and a join token can
 	// register any worker.
@@ -83,7 +83,8 @@ type Config struct {
 	OpenMetrics bool
 	// Find returns up to limit generated IDs that match a partial ID; nil disables short IDs.
 	Find func(ctx context.Context, part string, limit int, kinds ...string) ([]string, error)
-	// Usage reports the resource use of a period, and Samples that of a running job. Nil means that it is not recorded.
+	// Usage reports the resource usage over a period, and Samples reports the usage of a running job. They are nil if
+	// usage is not recorded.
 	Usage   func(ctx context.Context, q entropy.UsageQuery) (entropy.UsageReport, error)
 	Samples func(id entropy.JobID) entropy.SampleSeries
 	// History returns the attempts that each worker has run since the given time; nil means 404.
@@ -92,7 +93,7 @@ type Config struct {
 	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
 	// Disk measures and frees the disk space of tenants; nil means 404.
 	Disk entropy.DiskService
-	// Transfers resumes uploads and lists results for workers; nil means 404.
+	// Transfers resumes uploads, and lists the results that a job takes as inputs. If it is nil, its routes return 404.
 	Transfers Transfers
 	// Waiting explains why jobs have not started yet; nil means 404.
 	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
@@ -125,8 +126,8 @@ type Config struct {
 	// Superseded is called when a trusted caller reports a position that is not in this journal. That means
 	// another control plane has taken over, so this one stops serving requests.
 	Superseded func(theirs entropy.Position)
-	// Fence returns the takeover proof that a promoted standby would send for an epoch. It requires Journal;
-	// nil means that every proof is rejected.
+	// Fence returns the proof that a promoted standby must send to show that it has taken over in the given epoch.
+	// Fence requires Journal. If Fence is nil, every proof is rejected.
 	Fence func(epoch uint64) entropy.Fence
 	// Observe, if not nil, is called after each request to record metrics. It receives the route's pattern, the
 	// method, the status and the duration, and must return quickly.
@@ -146,7 +147,7 @@ type Config struct {
 	MaxFile int64
 	// IdleTimeout ends an upload, download or stream when the client makes no progress for this long; 0 means 30 s.
 	IdleTimeout time.Duration
-	// KeepAlive is the interval of comments on an idle event stream; 0 means 15 s.
+	// KeepAlive is the interval between keep-alive comments on an idle event stream; 0 means 15 s.
 	KeepAlive time.Duration
 	// ShutdownGrace is how long requests may continue after Serve's context is canceled; 0 means 10 s.
 	ShutdownGrace time.Duration

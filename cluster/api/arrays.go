@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxExamined = 2000 // failed members whose stderr one request reads
-	maxExamples = 20   // members listed for one cause
+	maxExamined = 2000 // maximum number of failed members whose stderr is read per request
+	maxExamples = 20   // maximum number of members listed per cause of failure
 	errorTail   = 1024 // bytes read from the end of a member's stderr
 )
 
@@ -35,7 +35,8 @@ func (s *Server) array(r *http.Request) (*entropy.Job, error) {
 	return j, err
 }
 
-// numbers matches what usually differs between members that fail for the same reason.
+// numbers matches hex and decimal numbers, which often differ between the error messages of members that fail for the
+// same reason.
 var numbers = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]+`)
 
 // arrayFailures groups the failed members of an array by cause.
@@ -117,7 +118,8 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	return out.Close()
 }
 
-// eachRetriedSuccess calls f with each retry that has succeeded in place of a member, and that member's index.
+// eachRetriedSuccess calls f for each failed or canceled array member that was retried successfully. It passes the job
+// that succeeded and the index of the original member.
 func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f func(j *entropy.Job, index int) error) error {
 	if array.Array.Retries == nil {
 		return nil
@@ -136,7 +138,8 @@ func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f f
 	return err
 }
 
-// archiveMember adds the results of one member, and lists those that are no longer stored in missing.
+// archiveMember adds one array member's result files to the archive. It writes the names of files that are no longer
+// stored to the missing builder.
 func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, index int, missing *strings.Builder) error {
 	for _, a := range j.Artifacts {
 		name := fmt.Sprintf("%d/%s", index, a.Name)

@@ -19,7 +19,7 @@ import (
 
 // Limits of JSON bodies, in bytes.
 const (
-	smallBody = 64 << 10 // an operation, a claim
+	smallBody = 64 << 10 // for a single operation or claim
 	batchBody = 1 << 20  // up to MaxBatch identifiers with a few words each
 	largeBody = entropy.MaxRequest
 )
@@ -45,7 +45,7 @@ func readJSON(w *response, r *http.Request, limit int64, v any) error {
 	return decodeJSON(buf.Bytes(), v)
 }
 
-// readOptionalJSON is readJSON where an empty body means the zero value.
+// readOptionalJSON is like readJSON, but treats an empty body as the zero value.
 func readOptionalJSON(w *response, r *http.Request, limit int64, v any) error {
 	if r.ContentLength == 0 {
 		return nil

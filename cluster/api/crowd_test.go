@@ -57,7 +57,7 @@ func TestWaitingLeavesRoom(t *testing.T) {
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: w.knowWorker("w1"), body: `{"incarnation":1,"claim_seq":1,"want":1,"wait":"0s"}`}, 409, "stale")
 }
 
-// counting notes how many callers read events at the same time.
+// counting is a service that records how many callers read events concurrently.
 type counting struct {
 	*entropytest.Memory
 	mu        sync.Mutex

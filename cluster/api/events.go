@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxEvents    = 10_000 // per page
-	streamEvents = 500    // per batch of a stream; bounds the memory that a slow reader holds
+	maxEvents    = 10_000 // maximum number of events per page
+	streamEvents = 500    // events per batch of a stream; bounds the memory that a slow reader holds
 )
 
 // events responds with a page of journal events, or with server-sent events if the client accepts them.
@@ -116,8 +116,8 @@ func (s *Server) streamEvents(w *response, r *http.Request, f entropy.EventFilte
 	}
 }
 
-// readBacklog reads the next batch of stored events and encodes it into piece. Concurrency is limited, because
-// hundreds of streams catching up at once would delay every other request.
+// readBacklog reads the next batch of stored events and encodes it into the given buffer. Concurrency is limited,
+// because hundreds of streams catching up at once would delay every other request.
 func (s *Server) readBacklog(ctx context.Context, f entropy.EventFilter, piece *bytes.Buffer) (page entropy.EventPage, err error) {
 	select {
 	case s.pages <- struct{}{}:
@@ -144,7 +144,7 @@ func writeBatch(buf *bytes.Buffer, page entropy.EventPage) error {
 		fmt.Fprintf(buf, "id: %s\nevent: %s\ndata: %s\n\n", pos, oneLine(e.Type), data)
 	}
 	if n := len(page.Events); n == 0 || page.Events[n-1].Seq != page.Next.Seq {
-		fmt.Fprintf(buf, ": keep-alive\nid: %s\n\n", page.Next) // an id alone moves the client's position and fires nothing
+		fmt.Fprintf(buf, ": keep-alive\nid: %s\n\n", page.Next) // an id without data advances the client's position but fires no event
 	}
 	return nil
 }

@@ -25,13 +25,13 @@ func (s *Server) Routes() []Route {
 	return out
 }
 
-// DecodeJSON is decodeJSON.
+// DecodeJSON exposes decodeJSON to tests.
 func DecodeJSON(b []byte, v any) error { return decodeJSON(b, v) }
 
 // Scan checks b against the type of v.
 func Scan(b []byte, v any) error { return strictjson.Scan(b, v, false) }
 
-// Take spends one token of a bucket with this burst and refill.
+// Take creates a token-bucket rate limiter, and returns the function that takes one token for an address.
 func Take(burst int, refill time.Duration, now func() time.Time) func(address string) bool {
 	return guesses.New(burst, refill, now).Take
 }

@@ -234,7 +234,7 @@ func (s *Server) missingBlobs(w *response, r *http.Request) error {
 	return answer(w, http.StatusOK, entropy.BlobList{SHA256: missing})
 }
 
-// copyOut sends content of unknown size.
+// copyOut streams content of unknown size as the response body.
 func copyOut(ctx context.Context, w *response, content io.Reader) error {
 	return sendOut(ctx, w, content, contentBinary[0])
 }

@@ -161,7 +161,7 @@ func (w *world) knowWorker(name entropy.WorkerID) string {
 	return w.key(name)
 }
 
-// request is one raw request.
+// request describes a raw HTTP request that a test sends.
 type request struct {
 	method, path, token, body string
 	header                    map[string]string

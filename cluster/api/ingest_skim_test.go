@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// skimIngest accepts nothing that decodeJSON refuses or reads differently.
+// If skimIngest accepts an input, decodeJSON also accepts it and decodes the same value.
 func TestSkimIngest(t *testing.T) {
 	const whole = `{"items":[{"a":"\n","a":[1]}, null ,"x"],"file":"f","lines":[1,2,3],"equal":[0,0,0],"wrong":["","","w"]}`
 	texts := [][]byte{[]byte(whole), []byte(`{"items":[],"items":[1]}`), []byte(`{"items":null}`), []byte(`{"items":[]}`), []byte(`{}`)}

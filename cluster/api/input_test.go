@@ -343,7 +343,7 @@ func TestStalledUpload(t *testing.T) {
 	}
 }
 
-// panicking is a service with a bug.
+// panicking is a service that panics, to simulate a bug.
 type panicking struct{ *entropytest.Memory }
 
 // proves “Bad input, everywhere”: a panic fails only one request and reveals no internal details.
@@ -378,7 +378,7 @@ func TestInFlightLimit(t *testing.T) {
 	if resp.Header.Get("Retry-After") == "" {
 		t.Error("no Retry-After")
 	}
-	w.want(request{method: "GET", path: "/v1/worker/blobs/" + sha(nil), token: w.knowWorker("w1")}, 404) // another credential
+	w.want(request{method: "GET", path: "/v1/worker/blobs/" + sha(nil), token: w.knowWorker("w1")}, 404) // another credential has its own limit
 	close(slow.release)
 	<-done
 	<-done

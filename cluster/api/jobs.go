@@ -134,7 +134,7 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	if page.Jobs = onlyDescendants(r.Context(), page.Jobs); byOwnNumber {
 		page.Jobs = []*entropy.Job{self.Summary()}
 	}
-	folded := map[entropy.JobID][]int{} // limited to the jobs that the caller may see
+	folded := map[entropy.JobID][]int{} // page.Folded, without the jobs that the caller may not see
 	for i, j := range page.Jobs {
 		if indexes := page.Folded[j.ID]; indexes != nil {
 			folded[j.ID] = indexes

@@ -26,7 +26,7 @@ func (s *Server) exportJobs(w *response, r *http.Request) error {
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="jobs.csv"`)
 	w.WriteHeader(http.StatusOK)
-	if _, err := w.Write([]byte("\ufeff")); err != nil { // spreadsheets need it to recognize UTF-8
+	if _, err := w.Write([]byte("\ufeff")); err != nil { // spreadsheets need the byte order mark to recognize UTF-8
 		return err
 	}
 	out := csv.NewWriter(w)
@@ -55,7 +55,7 @@ func csvRow(j *entropy.Job) []string {
 	row := []string{string(j.ID), number, j.Spec.Name, string(j.State), string(j.Reason), j.Message, j.QueueName(), j.TenantName(), j.Principal, worker,
 		csvTime(&j.CreatedAt), csvTime(j.StartedAt), csvTime(j.FinishedAt), exit, shell.Words(j.Spec.Command...)}
 	for i, cell := range row {
-		if cell != exit && strings.IndexAny(cell, "=+-@\t\r") == 0 { // a spreadsheet would run it as a formula
+		if cell != exit && strings.IndexAny(cell, "=+-@\t\r") == 0 { // a spreadsheet would evaluate this cell as a formula
 			row[i] = "'" + cell
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 type callingJobKey struct{}
 
-// callingJob returns the job whose token makes the call, or nil.
+// callingJob returns the job whose token authenticated the request, or nil if the caller is not a job.
 func callingJob(ctx context.Context) *entropy.Job {
 	j, _ := ctx.Value(callingJobKey{}).(*entropy.Job)
 	return j
@@ -26,7 +26,7 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 		return entropy.WithPrincipal(ctx, p), nil
 	}
 	j, err := s.conf.Service.Job(ctx, entropy.JobID(p.Name))
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // the job was pruned
 		j, err = &entropy.Job{ID: entropy.JobID(p.Name)}, nil
 	}
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error
 	return entropy.Errorf(entropy.CodeNotFound, "job %.64s %s job %s, whose token makes this request", id, what, caller.ID)
 }
 
-// ownTree expands shortened IDs in a filter, and confines a job token's filter to its descendants.
+// ownTree expands shortened IDs in a filter, and confines a job token's filter to the descendants of the calling job.
 func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 	ids := []entropy.JobID{f.Parent, f.Ancestor}
 	if err := s.expandJobIDs(ctx, ids); err != nil {
@@ -117,7 +117,8 @@ func onlyDescendants(ctx context.Context, jobs []*entropy.Job) []*entropy.Job {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *entropy.Job) bool { return !j.DescendsFrom(caller) })
 }
 
-// ownBulk confines a job token's request to its descendants. A retry would make jobs outside of its tree.
+// ownBulk confines a bulk request made with a job token to the descendants of that job. It rejects retries, because
+// they would create jobs outside the job's tree.
 func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 	caller := callingJob(ctx)
 	switch {
@@ -131,7 +132,8 @@ func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 	return s.ownTree(ctx, &r.Filter)
 }
 
-// withSpawner adds the parent attempt that the request claims to its context. The service verifies the claim.
+// withSpawner adds to the request's context the attempt that the request gives as the parent of new jobs. The service
+// verifies that attempt.
 func withSpawner(r *http.Request) *http.Request {
 	job, assignment, ok := strings.Cut(r.Header.Get(entropy.HeaderParent), "/")
 	if !ok || entropy.ValidateID("job", job) != nil {

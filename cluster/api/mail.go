@@ -107,7 +107,7 @@ func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error
 	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))
 }
 
-// withStates is withActors for a handler that needs Config.Actors to be an [entropy.StateService].
+// withStates is like withActors, but also requires Config.Actors to implement [entropy.StateService].
 func (s *Server) withStates(handle func(entropy.StateService, *response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
 	return s.withActors(func(w *response, r *http.Request, id entropy.JobID) error {
 		states, ok := s.conf.Actors.(entropy.StateService)

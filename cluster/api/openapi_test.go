@@ -32,7 +32,7 @@ type operation struct {
 	header  []string // same format as query
 	body    any      // a value of the request's type; "bytes" for a file
 	status  int
-	reply   any // a value of the answer's type; a string is a media type
+	reply   any // a value of the response type, or a string that gives the media type
 }
 
 var (

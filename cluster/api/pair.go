@@ -12,7 +12,7 @@ import (
 
 // Pair is a control plane's half of a synchronous pair.
 type Pair interface {
-	// Barrier returns once the standby has all that was written before the call.
+	// Barrier blocks until the standby has replicated everything that was written before the call.
 	Barrier(ctx context.Context) error
 	// Blocked returns an error while requests must be rejected, and nil otherwise.
 	Blocked() error
@@ -22,7 +22,7 @@ type Pair interface {
 	WitnessOrder(worker string) *entropy.WitnessOrder
 }
 
-// addressesOf returns the value of [entropy.HeaderPlanes]; "" without a pair.
+// addressesOf returns the pair's addresses as the value of [entropy.HeaderPlanes], or "" if there is no pair.
 func addressesOf(p Pair) string {
 	if pair, ok := p.(interface{ Addresses() []string }); ok { // adding this method to the exported Pair would break implementations
 		return strings.Join(pair.Addresses(), " ")
@@ -38,8 +38,8 @@ func (s *Server) waitsForStandby(rt route) bool {
 	return s.conf.Pair != nil && strings.HasPrefix(rt.pattern, "/v1/") && rt.pattern != "/v1/fence"
 }
 
-// awaitStandby delays a response until the standby has replicated the state behind it. If that fails, it closes the
-// connection, so that the client treats the outcome as unknown.
+// awaitStandby delays a response until the standby has replicated the state that the response reflects. If that fails,
+// it closes the connection, so that the client treats the outcome as unknown.
 func (w *response) awaitStandby() {
 	if w.pair == nil {
 		return

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// searchWindow is how long a search (see reachReports) remains attributable to a worker that then sends its
-	// first heartbeats from the same host.
+	// searchWindow is how long after a search for the control plane (see reachReports) a worker's first heartbeats from
+	// the same host count as evidence that this worker made the search.
 	searchWindow = time.Minute
 	// maxSearches bounds the hosts whose searches are remembered.
 	maxSearches = 1 << 14
-	// promptBeat is the number of the heartbeat that is rejected to trigger a search. The first heartbeat is
-	// accepted, so that the worker renews its leases.
+	// promptBeat selects which heartbeat of an older worker is rejected, to make the worker search for the control
+	// plane. The first heartbeat is accepted, so that the worker renews its leases.
 	promptBeat = 2
 )
 
@@ -30,17 +30,17 @@ var errSearchPrompt = entropy.Errorf(entropy.CodeUnavailable, "one heartbeat is 
 type reachReports struct {
 	mu       sync.Mutex
 	workers  map[entropy.WorkerID]reachReport
-	searches map[string]time.Time // by host
+	searches map[string]time.Time // time of the last search, by host
 }
 
 type reachReport struct {
 	incarnation uint64
-	header      string // entropy.HeaderReach
+	header      string // the worker's last entropy.HeaderReach value
 	searched    bool
 	beats       int
 }
 
-// noteSearch records a health check that a client of an earlier release may have sent.
+// noteSearch records a health check, because it may come from an older worker that is searching for the control plane.
 func (all *reachReports) noteSearch(r *http.Request) {
 	if !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
 		return
@@ -58,7 +58,8 @@ func (all *reachReports) noteSearch(r *http.Request) {
 	}
 }
 
-// noteHeartbeat records the report of the calling worker. It returns an error if the heartbeat must be refused.
+// noteHeartbeat records whether the calling worker could follow a failover. It returns an error if the heartbeat must
+// be refused.
 func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) error {
 	id := entropy.WorkerID(entropy.PrincipalFrom(r.Context()).Name)
 	all.mu.Lock()
@@ -89,7 +90,7 @@ func (s *Server) FailoverObstacle(w *entropy.WorkerInfo) string {
 	s.reach.mu.Unlock()
 	reached, planes, _ := strings.Cut(report.header, " ")
 	switch old := heard && report.header == ""; {
-	case !heard && w.LastHeartbeat != nil: // it runs in the control plane's process
+	case !heard && w.LastHeartbeat != nil: // the worker runs in the control plane's process
 		return ""
 	case old && report.searched:
 		return ""

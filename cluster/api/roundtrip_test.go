@@ -40,7 +40,7 @@ func (r *recorder) Submit(_ context.Context, s []entropy.Submission) (out []entr
 func (r *recorder) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	r.got = []any{id}
 	j := r.job()
-	if id != "j1" { // the parent or ancestor in a filter, which cannot be an array
+	if id != "j1" { // other IDs are looked up as a filter's parent or ancestor, which must not be an array
 		j.Array = nil
 	}
 	return j, nil
@@ -50,7 +50,7 @@ func (r *recorder) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error
 func (r *recorder) job() *entropy.Job {
 	j := new(entropy.Job)
 	r.fill(j)
-	j.SpecHash, j.Lease, j.LossOn, j.LastAcked, j.PreemptRequested = "", nil, nil, "", false // not in the API's form
+	j.SpecHash, j.Lease, j.LossOn, j.LastAcked, j.PreemptRequested = "", nil, nil, "", false // not exposed by the API
 	return j
 }
 
@@ -213,8 +213,7 @@ func (r *recorder) Leave(_ context.Context, q entropy.LeaveRequest) error {
 	return nil
 }
 
-// filler sets every exported field, each to a value of its own; lists and maps
-// get two elements.
+// filler sets every exported field of a value, each to a different value. Slices and maps get two elements.
 type filler struct{ n int }
 
 func (f *filler) fill(v any) { f.set(reflect.ValueOf(v).Elem()) }
@@ -313,7 +312,7 @@ func (c *trip) check(name string, err error, got, want any, args ...any) {
 	}
 }
 
-// answer returns what the recorder answers for a type.
+// answer returns the value that the recorder responds with for the type of v.
 func (c *trip) answer(v any) any {
 	c.rec.fill(v)
 	return reflect.ValueOf(v).Elem().Interface()

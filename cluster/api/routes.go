@@ -74,7 +74,7 @@ const (
 	// The jobs that a job token may access.
 	itself
 	descendants // descendants of the token's job
-	relatives   // all jobs of its tree
+	relatives   // all jobs in the same tree as the token's job
 	unnamed     // the path names no job; the handler checks any jobs in the request
 
 	byJobToken = itself | descendants | relatives | unnamed

@@ -100,7 +100,7 @@ func (s *Server) scheduleEntity(ctx context.Context, entity string) (string, err
 	return entropy.Entity(kind, x.EntityName()), nil
 }
 
-// scheduleOf returns the schedule whose events are recorded under a name, if the caller may see it.
+// scheduleOf returns the schedule whose events are recorded under entityName, if the caller may see it.
 func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.ScheduleInfo, error) {
 	x, err := s.conf.Service.Schedule(ctx, entityName, 0)
 	if entropy.ErrorCode(err) == entropy.CodeConflict { // several tenants have a schedule with this name
@@ -116,8 +116,8 @@ func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.Sch
 	return x, err
 }
 
-// pauseSchedulesOf pauses the schedules that a token's holder may no longer run. Their next firing
-// would do the same, but the admin should see it now.
+// pauseSchedulesOf pauses the schedules that a token's holder may no longer run. They would be paused at their next run
+// anyway, but the admin should see the effect immediately.
 func (s *Server) pauseSchedulesOf(ctx context.Context, t *entropy.TokenInfo) error {
 	if t.Role != entropy.RolePerson && t.Role != entropy.RoleAdmin { // no other token can create schedules
 		return nil

@@ -257,7 +257,7 @@ func TestRepeatedCallWarns(t *testing.T) {
 	}
 }
 
-// third is a journal whose control plane has started for the third time.
+// third is a fake journal of a control plane that has started for the third time.
 type third struct{}
 
 func (third) Position() entropy.Position         { return entropy.Position{Epoch: 3, Seq: 7} }

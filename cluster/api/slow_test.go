@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// proves S-5 attack 21: two thousand connections that never finish their request keep nobody
-// out, and the server ends each of them
+// proves S-5 attack 21: two thousand connections that never finish their request do not block other clients, and the
+// server closes each of them.
 func TestThousandsOfSlowConnections(t *testing.T) {
 	t.Parallel()
 	w, _ := memoryWorld(t)

@@ -26,7 +26,7 @@ func (s *Server) confineJobs(ctx context.Context, subs []entropy.Submission) err
 	return err
 }
 
-// confineSchedule is confineJobs for the job or action of a schedule.
+// confineSchedule is like confineJobs, but checks the job or action that a schedule starts.
 func (s *Server) confineSchedule(ctx context.Context, x *entropy.ScheduleSpec) error {
 	if len(x.Action) > 0 {
 		return rights.CheckAuthor(entropy.PrincipalFrom(ctx), x)
@@ -39,7 +39,7 @@ func (s *Server) confineSchedule(ctx context.Context, x *entropy.ScheduleSpec) e
 
 // mayPrioritize refuses a priority above the caller's limit.
 func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
-	if entropy.PrincipalFrom(ctx).Within() == "" { // the service need not have a policy
+	if entropy.PrincipalFrom(ctx).Within() == "" { // an unconfined caller has no limit, so skip the policy, which the service may lack
 		return nil
 	}
 	policy, err := s.conf.Service.Policy(ctx)

@@ -82,7 +82,7 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 		switch kind, id := entropy.SplitEntity(e.EntityID); kind {
 		case entropy.KindJob, entropy.KindArray:
 			j, err := s.conf.Service.Job(ctx, entropy.JobID(id))
-			return err == nil && !e.TS.Before(j.CreatedAt) && rights.SetVariables(ctx, s.conf.Service, who, j) // a pruned job may have had the ID
+			return err == nil && !e.TS.Before(j.CreatedAt) && rights.SetVariables(ctx, s.conf.Service, who, j) // older events are a pruned job's with this ID
 		case entropy.KindSchedule:
 			x, err := s.scheduleOf(ctx, id)
 			return err == nil && rights.Is(who, x.Author().Principal, x.Author().At) && e.Version >= x.Author().Version

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// checkTimeout ends a test job that its worker does not start or finish.
+// checkTimeout is how long a worker has to start or finish a test job.
 const checkTimeout = entropy.Duration(5 * time.Minute)
 
 // checkWorker runs a test job on the calling worker and responds with an explanation of the job's state. The caller
@@ -45,7 +45,7 @@ func (s *Server) checkWorker(w *response, r *http.Request) error {
 	x, err := s.conf.Service.Explain(ctx, results[0].ID)
 	if err == nil && x.State == entropy.Pending && (!all[i].Schedulable() || all[i].Running >= all[i].Capacity()) {
 		if _, err = s.conf.Service.Cancel(ctx, x.JobID, entropy.Operation{}); err == nil {
-			x.State = entropy.Canceled // the summary still says what it waited for
+			x.State = entropy.Canceled // x's summary still explains why the job was pending
 		}
 	}
 	return w.result(x, err)

@@ -33,7 +33,7 @@ func (b *Bus) Subscribe(subject string) (*Requests, error) {
 		return nil, busError("subscribe to requests on "+subject, err)
 	}
 	if b.nc.IsConnected() {
-		_ = b.nc.FlushTimeout(requestTimeout) // the client subscribes again after a lost connection
+		_ = b.nc.FlushTimeout(requestTimeout) // on failure, the client resubscribes when it reconnects
 	}
 	return &Requests{bus: b, sub: sub}, nil
 }

@@ -47,7 +47,8 @@ type preparation struct {
 	end  func()
 }
 
-// maxPreparationWait is below the server's authentication timeout.
+// maxPreparationWait limits how long a connecting client waits for the streams. It is shorter than the server's
+// authentication timeout.
 const maxPreparationWait = 4 * time.Second
 
 func (a *authenticator) serve(s *server.Server) {
@@ -70,7 +71,7 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	defer a.mu.RUnlock()
 	cred, ok := a.identify(c)
 	if !ok {
-		if host, _, err := net.SplitHostPort(c.RemoteAddress().String()); err != nil || a.failed.Take(host) { // guesses must not flood the log
+		if host, _, err := net.SplitHostPort(c.RemoteAddress().String()); err != nil || a.failed.Take(host) { // rate-limited: guessing must not flood the log
 			a.logger.Warn("refused a connection to the bus", "from", c.RemoteAddress(), "user", printable(c.GetOpts().Username))
 		}
 		return false

@@ -79,7 +79,7 @@ func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 // proves A-1, P-1 for an external bus: in a three-node cluster with every stream on all nodes, one node is killed while
 // events and requests are published. All messages are stored in order, and retries are deduplicated.
 func TestExternalCluster(t *testing.T) {
-	testenv.Integration(t) // it is slow
+	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	servers, urls := startCluster(t, 3)
 	b := start(t, Config{URL: urls, User: "control", Password: "secret", MaxStore: 256 << 20})

@@ -77,7 +77,7 @@ type Config struct {
 
 	watchEvery time.Duration // interval between health checks of the embedded server; 0 means 5 s
 	formWait   time.Duration // 0 means the constant formWait
-	exactStore bool          // MaxStore was given
+	exactStore bool          // MaxStore was set explicitly
 }
 
 // The limits of [Config].

@@ -150,7 +150,7 @@ func (c *consumer) run(ctx context.Context, turn <-chan struct{}) error {
 	}
 	defer messages.Stop()
 	ctx, done := context.WithCancel(ctx)
-	stopWaiting := context.AfterFunc(ctx, messages.Drain) // the lanes NAK any messages already received
+	stopWaiting := context.AfterFunc(ctx, messages.Drain) // the handler goroutines NAK any messages already received
 	defer stopWaiting()
 	go func() { // also stop when turn is closed
 		select {
@@ -319,7 +319,7 @@ func (b *Bus) Remove(ctx context.Context, stream string, seq uint64) error {
 	if err == nil {
 		err = s.DeleteMsg(ctx, seq)
 	}
-	if err != nil && !errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) { // that error means already deleted
+	if err != nil && !errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) { // that error means that the message was already deleted
 		return busError("remove a message", err)
 	}
 	return nil

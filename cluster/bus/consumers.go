@@ -72,7 +72,7 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 		c.MaxRequestExpires = maxPullWait // a longer pull would outlive its reply mapping; see responseThresholds
 	}
 	if c.Durable != "" {
-		c.Name = cmp.Or(c.Name, c.Durable) // older clients leave it out
+		c.Name = cmp.Or(c.Name, c.Durable) // older clients omit Name
 		c.InactiveThreshold = cmp.Or(c.InactiveThreshold, maxInactivity)
 	}
 	answer, err := b.createConsumer(ctx, stream, place, &request)
@@ -102,7 +102,8 @@ func (b *Bus) createConsumer(ctx context.Context, stream, place string, request 
 	return answer.Data, nil
 }
 
-// withOwnInbox undoes [delivered] in a reply that describes a consumer to a reader.
+// withOwnInbox rewrites the delivery subject in a consumer info reply to the reader's own inbox. It is the inverse of
+// [delivered].
 func withOwnInbox(name string, reply []byte) []byte {
 	for token, box := range inboxes(name) {
 		reply = bytes.ReplaceAll(reply, []byte(`"`+subjectDelivered+"."+name+"."+token+"."), []byte(`"`+box+"."))

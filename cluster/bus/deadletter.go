@@ -16,12 +16,12 @@ import (
 type DeadLetter struct {
 	ID         string    `json:"id"` // stays the same if the message is dead-lettered again
 	Stream     string    `json:"stream"`
-	Seq        uint64    `json:"seq"` // in the stream
+	Seq        uint64    `json:"seq"` // the message's sequence number in the stream
 	Subject    string    `json:"subject"`
 	MessageID  string    `json:"message_id,omitempty"`
 	Consumer   string    `json:"consumer"`
 	Deliveries uint64    `json:"deliveries"`
-	Stored     time.Time `json:"stored"` // by the server's clock
+	Stored     time.Time `json:"stored"` // when the message was stored, by the server's clock
 	Reason     string    `json:"reason"`
 	Data       []byte    `json:"data"` // the original bytes, in base64
 }

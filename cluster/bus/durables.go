@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus/internal/durable"
 )
 
-// subjectKept is where the embedded server sends a reader's requests about an existing
-// consumer: .<reader>.<INFO or DELETE>.<stream>.<consumer>.
+// subjectKept is the subject prefix to which the embedded server forwards a reader's requests about an existing
+// consumer. It is followed by .<reader>.<INFO or DELETE>.<stream>.<consumer>.
 const subjectKept = "consumers.kept"
 
 // openStreams returns the names of the streams on which readers may have consumers.
@@ -34,7 +34,7 @@ func (b *Bus) keepDurables(ctx context.Context) error {
 		JetStream: b.js, Streams: openStreams(), Barrier: b.cfg.Barrier, Logger: b.cfg.Logger,
 		Refilled: func(s *jetstream.StreamInfo) bool { return s.Config.Metadata[rebuilding] == "" },
 		EventID: func(m *jetstream.RawStreamMsg) string {
-			if m.Subject == SubjectDeadLetter && m.Header.Get(headerPosition) == "" { // the journal does not have it
+			if m.Subject == SubjectDeadLetter && m.Header.Get(headerPosition) == "" { // this dead letter is not in the journal, so it is never republished
 				return ""
 			}
 			return m.Header.Get(headerID)
@@ -73,7 +73,7 @@ func throughKeeper(reader string, p path) path {
 	return p
 }
 
-// answerKept answers a request on subjectKept.
+// answerKept handles a reader's consumer INFO or DELETE request, which arrives on subjectKept.
 func (b *Bus) answerKept(ctx context.Context, m Message) []byte {
 	tokens := strings.Split(strings.TrimPrefix(m.Subject, subjectKept+"."), ".")
 	if len(tokens) != 4 || !slices.Contains(openStreams(), tokens[2]) {

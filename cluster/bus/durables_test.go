@@ -17,13 +17,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// anyHistory contains every position.
+// anyHistory is a fake journal history that contains every position.
 type anyHistory struct{}
 
 func (anyHistory) Epoch() uint64                  { return 1 }
 func (anyHistory) Contains(entropy.Position) bool { return true }
 
-// failoverLab is a bus that loses its store, and a reader who reconnects to it.
+// failoverLab is a test fixture with a bus that loses its stored streams and a reader that reconnects to it.
 type failoverLab struct {
 	*testing.T
 	cfg Config

@@ -75,7 +75,7 @@ func (b *Bus) finding(e entropy.Event) (Message, error) {
 	if !entityKind().MatchString(kind) {
 		kind = "other"
 	}
-	what := strings.ReplaceAll(strings.TrimPrefix(e.Type, SubjectEntropy+"."), ".", "_") // one token of the subject
+	what := strings.ReplaceAll(strings.TrimPrefix(e.Type, SubjectEntropy+"."), ".", "_") // the name must be a single subject token
 	if !tokenPattern().MatchString(what) {
 		return Message{}, entropy.Errorf(entropy.CodeInvalid, "%.80q is not an analyzer event type", e.Type)
 	}

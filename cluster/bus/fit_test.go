@@ -12,7 +12,7 @@ import (
 // a configured size does not fit, the error suggests a fix.
 func TestSmallServer(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, serverOptions(t, "small")) // it has 1 GiB
+	s := startServer(t, serverOptions(t, "small")) // the server has 1 GiB of storage
 	cfg := Config{URL: s.ClientURL(), User: "control", Password: "secret"}
 	for range 2 {
 		b := start(t, cfg)

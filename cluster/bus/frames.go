@@ -19,7 +19,8 @@ import (
 // never interleaves two writes.
 
 const (
-	// leastFramed is the smallest batch that justifies the round trip to flush the client's buffer.
+	// leastFramed is the smallest batch that is written directly to the pipe. A smaller one does not justify the round
+	// trip that flushes the client's buffer first.
 	leastFramed = 16
 	// frameBytes is the number of buffered bytes that triggers a write.
 	frameBytes = 32 << 10

@@ -69,7 +69,7 @@ func paths(c Credential) []path {
 				path{ask, apiConsumer + "DURABLE.CREATE." + s.name + ".*", subjectConsumers + "." + c.Name + "." + s.name + ".*"}, // used by older clients
 				same(ask, apiConsumer+"INFO."+s.name+".*"), same(ask, apiConsumer+"DELETE."+s.name+".*"), same(pull, apiConsumer+"MSG.NEXT."+s.name+".*"),
 				same(ask, "$JS.ACK."+s.name+".>"), same(ask, "$JS.ACK.*.*."+s.name+".>"),
-				same(ask, "$JS.FC."+s.name+".>"), same(ask, "$JS.FC.*.*."+s.name+".>")) // flow control; the longer forms name domain and account
+				same(ask, "$JS.FC."+s.name+".>"), same(ask, "$JS.FC.*.*."+s.name+".>")) // flow control; the longer subjects include the domain and account
 		}
 		for token, box := range inboxes(c.Name) {
 			all = append(all, path{hear, box + ".>", subjectDelivered + "." + c.Name + "." + token + ".>"})

@@ -10,14 +10,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// A NATS cluster places a stream by what its servers last reported, which can be a second
-// old. Streams created in quick succession can therefore reserve more than a server has, and
-// such a server refuses every later change, even one that shrinks a stream. So the space for
-// all missing streams is first requested as one temporary stream.
+// A NATS cluster places a stream according to the free space that its servers last reported, and a report can be a second old.
+// Streams created in quick succession can therefore reserve more than a server has, and such a server refuses every later
+// change, even one that shrinks a stream. So the space for all missing streams is first requested as one temporary stream.
 
 const (
 	probeStream = "ENTROPY_SIZE_PROBE"
-	// reportWait is how long the servers may take to report that the probe's space is free again.
+	// reportWait is how long the servers may take to report that the temporary stream's space is free again.
 	reportWait = 15 * time.Second
 )
 
@@ -31,7 +30,7 @@ func (b *Bus) probeRoom(ctx context.Context) (fits bool, err error) {
 	if err != nil || share == 0 {
 		return false, err
 	}
-	if err := b.deleteProbe(ctx); err != nil { // left by a control plane that was killed
+	if err := b.deleteProbe(ctx); err != nil { // a control plane that was killed may have left its temporary stream behind
 		return false, err
 	}
 	for {
@@ -42,7 +41,7 @@ func (b *Bus) probeRoom(ctx context.Context) (fits bool, err error) {
 		case err == nil:
 			return true, b.deleteProbe(ctx)
 		case refused && api.ErrorCode == errStreamTooLarge, shortageOf(err) == lacksStreams:
-			return false, nil // these limits apply to the probe, and perhaps not to the streams
+			return false, nil // the temporary stream hit these limits, but the real streams might not
 		case !b.reduceLimits(err):
 			return false, err
 		}

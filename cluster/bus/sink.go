@@ -30,7 +30,7 @@ type Sink struct {
 	heads     map[string]*head // by stream name; nil if they must be reloaded from the server
 	rebuilt   uint64           // a refill is complete once this journal seq is published
 	published uint64
-	redacted  entropy.Event // scratch space for message
+	redacted  entropy.Event // scratch space for Sink.message
 	batch     []Message     // reusable buffer for the EVENTS stream
 	asker     AskerFunc     // nil disables notifications to producers
 
@@ -54,7 +54,7 @@ type History interface {
 	Contains(pos entropy.Position) bool // reports whether pos is part of this journal's history
 }
 
-// NewSink returns the sink of a journal.
+// NewSink returns a Sink that publishes a journal's events on b. h supplies the journal's positions.
 func NewSink(b *Bus, h History) *Sink { return &Sink{bus: b, history: h} }
 
 // factStreams are the streams that the sink writes. EVENTS is written last, so an event that is in it is also in
@@ -103,7 +103,7 @@ func (s *Sink) load(ctx context.Context) error {
 		if info.State.Msgs > 0 {
 			m, err := stream.GetMsg(ctx, info.State.LastSeq)
 			switch {
-			case errors.Is(err, jetstream.ErrMsgNotFound): // removed by hand
+			case errors.Is(err, jetstream.ErrMsgNotFound): // the last message was deleted manually
 				h.unknown = true
 			case err != nil:
 				return err
@@ -218,8 +218,8 @@ func (s *Sink) publish(ctx context.Context, stream string, messages []Message) e
 	return nil
 }
 
-// recreateStream recreates a stream that is corrupt on the server's disk: it reports last as its final sequence, yet rejects
-// the next message. Its events are then republished.
+// recreateStream recreates a stream that is corrupt on the server's disk: it reports the given sequence as its final
+// one, yet rejects the next message. Its events are then republished.
 func (s *Sink) recreateStream(ctx context.Context, name string, last uint64) {
 	stream, err := s.bus.js.Stream(ctx, name)
 	if err != nil || stream.CachedInfo().State.LastSeq != last {

@@ -21,7 +21,7 @@ const (
 	SubjectResult     = "actions.result"    // .<executor>: the executor's results
 	SubjectVerdict    = "actions.verdict"   // .<executor>: replies to the executor's reports
 	SubjectDeadLetter = "actions.dlq"
-	SubjectNormalized = "events.normalized" // external events, here and below; Entropy's own are under .entropy
+	SubjectNormalized = "events.normalized" // prefix of external events; Entropy's own are under .entropy
 
 	SubjectEntropy = "entropy" // .<deviation, recovered, …>.<kind>: the analyzer's findings
 
@@ -50,7 +50,7 @@ const rebuilding = "entropy_rebuilding"
 type stream struct {
 	name        string
 	subjects    []string
-	share       int64 // of MaxStore, in percent
+	share       int64 // the stream's share of MaxStore, in percent
 	age         time.Duration
 	window      time.Duration // deduplication window
 	synced      bool          // an acknowledged message survives power loss
@@ -129,7 +129,7 @@ func (b *Bus) streamConfig(s stream) jetstream.StreamConfig {
 func (b *Bus) ensure(ctx context.Context) error {
 	b.ensuring.Lock()
 	defer b.ensuring.Unlock()
-	var reported time.Time // until then, a refusal may be due to the probe
+	var reported time.Time // until this time, the servers may still count the space of probeRoom's temporary stream
 	if fits, err := b.probeRoom(ctx); err != nil {
 		return err
 	} else if fits {
@@ -201,9 +201,9 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 // in JavaScript for 90,000 generations.
 const seqsPerGeneration = 100_000_000_000
 
-// firstSeq returns where a new stream starts; 0 is the server's default. After a failover or
-// restore it is above the old stream's sequences, so that a late acknowledgment matches no other
-// event, and a client that resumes at a sequence skips none.
+// firstSeq returns the first sequence number of a new stream; 0 selects the server's default. After a failover or
+// restore it is above the old stream's sequences, so that a late acknowledgment matches no other event, and a client
+// that resumes at a sequence skips none.
 func (b *Bus) firstSeq() uint64 { return entropy.Generation(b.cfg.Journal.Epoch) * seqsPerGeneration }
 
 // markRefilled removes the rebuilding marker from a stream's metadata.
@@ -232,7 +232,7 @@ func (b *Bus) EnsureCommand(ctx context.Context, command string) error {
 	}
 	b.mu.Lock()
 	if b.starting() {
-		b.commands[command] = true // ensure creates it after startup
+		b.commands[command] = true // Bus.ensure creates the consumer after startup
 	}
 	known := b.commands[command]
 	b.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 // AskerFunc returns the name of the producer that requested an action, or "" if no bus user did.
 type AskerFunc func(id entropy.ActionID) string
 
-// progressUpdate is a progress update from an executor. It is not journaled, so its only ordering is the field named
-// after, which holds the journal seq at the time of the update.
+// progressUpdate is a progress update from an executor. It is not journaled, so it is ordered by its "after" field,
+// which holds the journal's sequence number at the time of the update.
 type progressUpdate struct {
 	event entropy.Event
 	after uint64
@@ -88,7 +88,7 @@ func (s *Sink) publishUpdates(ctx context.Context) {
 	if len(ready) == 0 {
 		return
 	}
-	place := s.heads[StreamProgress].pos // repeat the position, because load reads it from the last message
+	place := s.heads[StreamProgress].pos // repeat the stream's journal position, because Sink.load reads it from the last message
 	messages := make([]Message, 0, len(ready))
 	for i := range ready {
 		m, err := s.message(&ready[i], place)
@@ -140,7 +140,7 @@ func (s *Sink) notifyProducers(events []entropy.Event) {
 		if err == nil {
 			err = s.bus.Tell(SubjectTold+"."+name+"."+last, data)
 		}
-		if err != nil { // the event is still on the stream
+		if err != nil { // not fatal: the event is already stored in the stream
 			s.bus.cfg.Logger.Debug("tell a producer of its action", "producer", name, "action", id, "error", err)
 		}
 	}

@@ -104,7 +104,7 @@ func AppendHeaders(b []byte, e *entropy.Event) []byte {
 	return append(b, contentType+": application/json\r\n"...)
 }
 
-// headerNames are the headers of the attributes, in the order of list.
+// headerNames holds the header name of each attribute, in the order in which the list function returns them.
 var headerNames = func() (names []string) {
 	for _, x := range list(new(entropy.Event)) {
 		names = append(names, prefix+x.name)
@@ -112,7 +112,7 @@ var headerNames = func() (names []string) {
 	return names
 }()
 
-// plainInHeader has the bytes that need no escape.
+// plainInHeader marks the bytes that need no escaping in a header value.
 var plainInHeader = func() (is [256]bool) {
 	for c := '!'; c <= '~'; c++ {
 		is[c] = c != '"' && c != '%'

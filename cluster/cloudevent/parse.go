@@ -54,7 +54,7 @@ func Document(header map[string][]string, data []byte) []byte {
 	return doc
 }
 
-// isJSON reports whether a media type denotes JSON. An empty type does.
+// isJSON reports whether a media type denotes JSON. An empty media type counts as JSON.
 func isJSON(kind string) bool {
 	kind, _, _ = strings.Cut(strings.ToLower(kind), ";")
 	kind = strings.TrimSpace(kind)

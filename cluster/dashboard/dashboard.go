@@ -28,7 +28,7 @@ var built embed.FS
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; font-src 'self'; connect-src 'self'; " +
 	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
 
-// file is one file, ready to be sent.
+// file is an embedded static file, prepared for serving.
 type file struct {
 	kind, tag string
 	plain     []byte
@@ -50,7 +50,7 @@ func Handler() *Console {
 		return err
 	})
 	if err != nil || c.files["index.html"] == nil {
-		panic("dashboard: the built files are not whole") // they are embedded, so this is a build error
+		panic("dashboard: the built files are not whole") // the files are embedded, so this is a build error
 	}
 	return c
 }

@@ -30,8 +30,8 @@ type AnswerConfig struct {
 	Self Self
 	// Pin, if set, returns the current pin and overrides Self.Pin.
 	Pin func() [32]byte
-	// Keys returns the key of an ID, nil when there is none. It is called for every
-	// packet that arrives, from two goroutines.
+	// Keys returns the key with the given ID, or nil if there is none. It is called from two goroutines, for every
+	// packet that arrives.
 	Keys func(KeyID) []byte
 	// Host, if set, is the only address that the API listens on. Queries from other interfaces are ignored.
 	Host net.IP
@@ -202,7 +202,7 @@ func (a *Answerer) reply(b []byte, src net.Addr) []byte {
 	out := Packet{Kind: Answer, Key: p.Key, Nonce: p.Nonce, Time: now, Port: a.cfg.Self.Port, TLS: a.cfg.Self.TLS, Pin: a.cfg.Pin(), Node: a.cfg.Self.Node}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if p.Key == openID { // anyone can send these, so keep them out of the replay cache and accept any timestamp
+	if p.Key == openID { // anyone can use the open key, so skip the replay cache and accept any timestamp
 		return Encode(out, a.cfg.Keys(p.Key))
 	}
 	if a.replays.seen(p.Nonce, now) {

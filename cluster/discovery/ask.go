@@ -92,7 +92,8 @@ func Find(ctx context.Context, cfg AskConfig) (Found, error) {
 		WithHint("check that it is running and listens on more than loopback; use --join HOST if multicast does not reach it; run entropy net check for details")
 }
 
-// wait returns the first reply that arrives within pause. Meanwhile, it queries each address received from seen.
+// wait returns the first reply that arrives within the given duration. Meanwhile, it queries each address that arrives
+// on the seen channel.
 func (a *asker) wait(ctx context.Context, pause time.Duration, seen <-chan netip.Addr) (heard, bool) {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -120,7 +121,7 @@ func (a *asker) addTarget(addr netip.Addr) {
 	}
 }
 
-// heard is a verified reply.
+// heard holds a verified reply from a control plane.
 type heard struct {
 	Found
 	kind Kind
@@ -135,7 +136,7 @@ type asker struct {
 	next  []Nonce
 	four  *ipv4.PacketConn
 	six   *ipv6.PacketConn // nil without IPv6
-	heard chan heard       // buffered
+	heard chan heard       // buffered queue of verified replies
 }
 
 // nonceCount is the number of nonces generated for one search. The control plane replies to each nonce only once, so
@@ -153,7 +154,7 @@ func openAsker(cfg AskConfig) (*asker, error) {
 	a := &asker{cfg: cfg, key: IDOf(cfg.Secret), four: ipv4.NewPacketConn(conn), nonce: make(map[Nonce]bool), heard: make(chan heard, maxReplies)}
 	for range nonceCount {
 		var n Nonce
-		_, _ = rand.Read(n[:]) // it never fails
+		_, _ = rand.Read(n[:]) // rand.Read never fails
 		a.nonce[n], a.next = true, append(a.next, n)
 	}
 	go a.receive(conn)
@@ -221,7 +222,7 @@ func (a *asker) receive(conn net.PacketConn) {
 		if h, ok := a.parseReply(b[:n], src); ok {
 			select {
 			case a.heard <- h:
-			default: // the first ones are enough
+			default: // the queue is full; the earlier replies are enough
 			}
 		}
 	}

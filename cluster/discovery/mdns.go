@@ -25,7 +25,7 @@ type Advert struct {
 	Cluster string // the cluster's ID
 	Host    string // the control plane's host name, for display
 	Version string
-	Port    uint16 // of the API
+	Port    uint16 // the API's port
 	TLS     bool
 	// Only, if set, is the only address that the API listens on. The advert is limited to its interface.
 	Only net.IP
@@ -89,8 +89,8 @@ func (a *Advertiser) Close() {
 // maxAdverts limits the adverts that one search processes, because anyone on the network can forge any number.
 const maxAdverts = 64
 
-// browse sends the addresses in a cluster's adverts to seen. An empty cluster matches all adverts. Browsing stops at
-// the limit on adverts, or when end is called.
+// browse sends the addresses in a cluster's adverts to the seen channel. An empty cluster matches all adverts. Browsing
+// stops at the limit on adverts, or when end is called.
 func browse(cluster string, seen chan<- netip.Addr) (end func()) {
 	enough := make(chan struct{})
 	left := maxAdverts // used only by the library's goroutine

@@ -38,8 +38,8 @@ type Authority struct {
 	mu     sync.Mutex // held while a phase is journaled
 	record *entropy.AuthorityRecord
 
-	versionMu sync.Mutex                  // never held for long: heartbeats wait for it
-	newest    uint64                      // the record's version
+	versionMu sync.Mutex                  // never held for long, because heartbeats need this lock
+	newest    uint64                      // version of the latest rotation phase
 	held      map[entropy.WorkerID]uint64 // the version that each worker last reported
 }
 

@@ -36,7 +36,7 @@ func (ts *Tokens) learn(text string, c identity.Credential) {
 	}
 }
 
-// DiscoveryKey returns the key of a join token that may still be used, else nil.
+// DiscoveryKey returns the discovery key with the given ID if its join token is still usable, and nil otherwise.
 func (ts *Tokens) DiscoveryKey(id discovery.KeyID) []byte {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

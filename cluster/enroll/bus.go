@@ -46,7 +46,7 @@ func (ts *Tokens) applySpec(t *entropy.Token, spec entropy.TokenSpec, now time.T
 	return nil
 }
 
-// User returns the active token of a user of the bus, by its name or its nkey.
+// User looks up the active token of a bus user by user name or public nkey.
 func (ts *Tokens) User(id string) (t entropy.Token, ok bool) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -160,7 +160,7 @@ func (ts *Tokens) ProducerToken(id string) entropy.Token {
 	return *newest
 }
 
-// Token returns the token with an ID.
+// Token returns the token with the given ID.
 func (ts *Tokens) Token(id string) (t entropy.Token, ok bool) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -50,7 +50,7 @@ func (ts *Tokens) Certify(ctx context.Context, r entropy.CertificateRequest) (en
 	if err != nil {
 		return entropy.Certificate{}, err
 	}
-	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob { // useless after the attempt, so the key is not recorded
+	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob { // a job's certificate is useless once its attempt ends, so the key is not recorded
 		cert, until, err := ts.conf.Authority.IssueClient(request, entropy.TokenURI(ts.conf.ClusterID, tokenOf(who)), entropy.CertificateLife, ts.conf.Now())
 		return entropy.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
 	}

@@ -89,7 +89,7 @@ func (ts *Tokens) rewrite(old *entropy.Token, text string) {
 	for _, path := range ts.files {
 		held, err := identity.ReadSecretFile(path)
 		if err != nil {
-			continue // missing, or readable by other users; already checked at startup
+			continue // the file is missing or readable by other users, which was already checked at startup
 		}
 		if c, err := identity.Parse(held); err != nil || c.ID != old.ID || c.Hash != old.Hash {
 			continue

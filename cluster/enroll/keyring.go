@@ -92,7 +92,7 @@ func (k *Keyring) replace(ctx context.Context, made identity.Keyring) (identity.
 	if err != nil || len(workers) == 0 {
 		return made, err
 	}
-	made.Version = max(k.record.From, 1) + 6 // a settled version past the last rotation, which ends at From+3
+	made.Version = max(k.record.From, 1) + 6 // skip to a version between rotations, past the last rotation's end at From+3
 	k.conf.Logger.Warn("the cluster key is missing; joined workers will fetch a new one and are not visible to gossip until then", "file", k.conf.Path,
 		"next", "if the file is lost, do nothing; otherwise restore it from the same backup as the journal and restart")
 	return made, identity.SaveKeyring(k.conf.Path, made)
@@ -144,7 +144,7 @@ func (k *Keyring) Exempt(worker entropy.WorkerID) {
 	k.local[worker] = true
 }
 
-// Local reports whether a worker shares this process.
+// Local reports whether a worker runs in this process.
 func (k *Keyring) Local(worker entropy.WorkerID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -235,7 +235,7 @@ func (k *Keyring) advance(ctx context.Context) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.record.Rotating {
-		return // another call has finished it meanwhile
+		return // another call finished the rotation in the meantime
 	}
 	if k.ring.Version == k.record.From+3 { // crashed after the last step, before journaling it
 		k.finish(ctx)

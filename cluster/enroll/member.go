@@ -75,8 +75,8 @@ type Member struct {
 	joining sync.Mutex // held while joining; acquired before mu
 
 	mu    sync.Mutex
-	known identity.Membership // zero before it has joined
-	ring  identity.Keyring    // zero before it has joined
+	known identity.Membership // zero until the worker has joined
+	ring  identity.Keyring    // zero until the worker has joined
 	saved bool                // the complete membership is saved on disk
 }
 

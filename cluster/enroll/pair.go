@@ -21,7 +21,7 @@ import (
 
 // PairingCode is displayed by a worker without a token, for a user to confirm at the control plane.
 type PairingCode struct {
-	Code   string // for entropy worker pair, at the control plane
+	Code   string // the code to pass to "entropy worker pair" on the control plane
 	Server string
 	Host   string // the host name that the control plane claims; "" if its address was configured
 	// ClusterID and CAPin identify the control plane at Server. They are unverified until the code is confirmed.

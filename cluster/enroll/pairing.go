@@ -18,8 +18,8 @@ import (
 // Limits on unauthenticated pairing requests. The rate limit also bounds guessing: to impersonate a worker, a man in
 // the middle needs a pairing whose check, one of 2^25 values, matches the one on the worker's screen.
 const (
-	maxPairings           = 16               // pending at once
-	maxPairingsPerAddress = 4                // pending at once from one address
+	maxPairings           = 16               // maximum number of pending pairings
+	maxPairingsPerAddress = 4                // maximum number of pending pairings from one address
 	pairingBurst          = 8                // burst size of the rate limit
 	pairingEvery          = 10 * time.Second // sustained rate: one pairing per interval
 	pairingTTL            = 10 * time.Minute // time for a user to confirm the code
@@ -51,7 +51,7 @@ type pairing struct {
 
 var _ api.Pairings = (*Pairings)(nil)
 
-// NewPairings returns a Pairings that enrolls confirmed workers in tokens.
+// NewPairings returns a Pairings that uses the given [Tokens] to enroll confirmed workers.
 func NewPairings(tokens *Tokens) *Pairings {
 	return &Pairings{tokens: tokens, now: tokens.conf.Now, logger: tokens.conf.Logger, open: map[string]*pairing{}}
 }
@@ -95,7 +95,7 @@ func (p *Pairings) Start(ctx context.Context, r entropy.PairRequest, address str
 	if err := p.admit(address, now); err != nil {
 		return entropy.PairOffer{}, err
 	}
-	if err := p.tokens.checkNameFree(ctx, r.Worker, r.KeyHash); err != nil { // after admit, so that probing for names is rate-limited
+	if err := p.tokens.checkNameFree(ctx, r.Worker, r.KeyHash); err != nil { // checked after p.admit, so that probing for worker names is rate-limited
 		return entropy.PairOffer{}, err
 	}
 	pin, _ := p.tokens.conf.Authority.Proof()
@@ -213,7 +213,8 @@ func (p *Pairings) Confirm(ctx context.Context, code string) (entropy.Pairing, e
 	return x.info(), nil
 }
 
-// find returns the pairing whose code starts with check. If several match, it cancels them all.
+// find returns the pairing whose code starts with the given check (the first half of a code). If several match, it
+// cancels them all.
 func (p *Pairings) find(check string) (*pairing, error) {
 	var found []*pairing
 	for _, x := range p.open {

@@ -39,7 +39,7 @@ type Config struct {
 	ClusterID string
 	// Authority is the CA that tokens pin and that joining workers receive.
 	Authority *Authority
-	// Reserved are the names on the bus that no token may have.
+	// Reserved lists the bus user names that no token may use.
 	Reserved []string
 	Now      func() time.Time // nil means time.Now
 	Logger   *slog.Logger     // nil discards
@@ -56,7 +56,7 @@ type Tokens struct {
 
 	files []string // paths of the initial token files
 
-	mu       sync.Mutex // held while a change is journaled: tokens change seldom
+	mu       sync.Mutex // held while a change is journaled, which is acceptable because changes are rare
 	tokens   map[string]*entropy.Token
 	enrolled map[entropy.WorkerID]*entropy.Enrollment
 	refused  map[string]time.Time // time of the last journaled rejection, by token ID
@@ -86,7 +86,7 @@ func (ts *Tokens) Load(ctx context.Context) error {
 	}
 	err = ts.conf.Journal.Documents(ctx, entropy.KindEnrollment, func(d entropy.Document) error {
 		e := d.(*entropy.Enrollment)
-		if former := strings.Fields(e.FormerKeys); len(former) > 0 { // so that the replaced machine learns why it is refused
+		if former := strings.Fields(e.FormerKeys); len(former) > 0 { // revoke the previous key, so that its machine is told why it is refused
 			ts.conf.Auth.RevokeWorkerKey(e.ID, former[len(former)-1])
 		}
 		ts.applyEnrollment(e)

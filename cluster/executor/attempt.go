@@ -180,7 +180,7 @@ func (r *run) carryOut(a *attempt) *record {
 	a.cancel = cancel
 	cause := a.cause
 	a.mu.Unlock()
-	if cause != nil { // it was canceled before it began
+	if cause != nil { // the attempt was canceled before it started
 		cancel(cause)
 	}
 	t := &Task{Order: rec.Order, Event: rec.Event, Log: a.log, news: make(chan struct{}, 1)}
@@ -219,8 +219,8 @@ func (r *run) spoolResult(a *attempt, rec *record) {
 	}
 }
 
-// reportStart reports the attempt's start in the background, while the handler runs. answered is closed when the control
-// plane replies or reporting stops. Calling enough stops the retries.
+// reportStart reports the attempt's start in the background, while the handler runs. The returned channel is closed
+// when the control plane replies or reporting stops. The returned function stops the retries.
 func (r *run) reportStart(a *attempt) (answered <-chan struct{}, enough context.CancelFunc) {
 	ctx, cancel := context.WithCancel(r.work)
 	done := make(chan struct{})

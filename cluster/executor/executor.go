@@ -114,7 +114,7 @@ func (e *Executor) Handle(command string, fn Handler, opts ...Option) {
 	}
 }
 
-// Commands returns the commands that have handlers, in order.
+// Commands returns the commands that have handlers, sorted by name.
 func (e *Executor) Commands() []string { return slices.Sorted(maps.Keys(e.handlers)) }
 
 // run holds the state of one call to Run.
@@ -125,7 +125,7 @@ type run struct {
 	log   *slog.Logger
 
 	work       context.Context         // the handlers' context; outlives Run's context by the grace period
-	stop       context.CancelCauseFunc // cancels work
+	stop       context.CancelCauseFunc // cancels the work context
 	running    sync.WaitGroup          // running handlers
 	delivering sync.WaitGroup          // unacknowledged results
 
@@ -263,7 +263,7 @@ func (r *run) deliver(rec *record) {
 	r.delivering.Go(func() {
 		v, err := r.report(r.work, rec.Result)
 		if err != nil {
-			return // it stays in the spool
+			return // the result stays in the spool
 		}
 		if v.Verdict != entropy.ReportAccepted {
 			r.log.Info("a result was not taken", slog.String("attempt", string(rec.Order.AttemptID)),

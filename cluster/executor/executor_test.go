@@ -127,7 +127,7 @@ func TestErrors(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", args, got, want)
 		}
 	}
-	// A failure that is not final is tried again.
+	// A retryable failure leads to another attempt.
 	if a := c.Done(c.Issue(order("fail", `"plain"`), 3)); len(a.Attempts) != 3 || a.State != entropy.ActionFailed {
 		t.Errorf("%d attempts, %s", len(a.Attempts), a.State)
 	}

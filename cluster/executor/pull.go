@@ -20,7 +20,7 @@ const (
 	pullFor      = 30 * time.Second // how long one pull waits at the server
 	ackWait      = 30 * time.Second // default if the consumer has no AckWait; see docs/actions/writing-an-executor.md
 	callTimeout  = 5 * time.Second
-	maxKind      = 64 // bytes
+	maxKind      = 64 // maximum length of a failure kind, in bytes
 )
 
 // pull fetches a command's orders one at a time while a slot is free, until ctx is done. If another command takes the
@@ -46,8 +46,8 @@ func (r *run) pull(ctx context.Context, h *handler) {
 		}
 		switch {
 		case err != nil && ctx.Err() == nil:
-			consumer = nil  // it may have been recreated
-			if pause == 0 { // once for each outage
+			consumer = nil  // the consumer may have been recreated
+			if pause == 0 { // log only once per outage
 				r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
 				backoff.Reset()
 			}
@@ -131,7 +131,7 @@ func decode(data []byte, command string) (*record, error) {
 	return r, nil
 }
 
-// envelope wraps a report.
+// envelope wraps a report in an event of the given type.
 func (r *run) envelope(typ string, rec *record, rep entropy.ActionReport) *entropy.Event {
 	rep.ActionID, rep.AttemptID, rep.Executor = rec.Order.ActionID, rec.Order.AttemptID, r.conf.Name
 	attrs, err := json.Marshal(rep)
@@ -144,7 +144,7 @@ func (r *run) envelope(typ string, rec *record, rep entropy.ActionReport) *entro
 		Tags:   rec.Event.Tags, Attrs: attrs, Schema: 1}
 }
 
-// failed makes the report of a failure.
+// failed builds the event that reports a failed attempt.
 func (r *run) failed(rec *record, f Failure, took time.Duration) *entropy.Event {
 	return r.envelope(entropy.ActionFailedType, rec, entropy.ActionReport{
 		Error: human.Cut(f.Error(), entropy.MaxMessage), Kind: human.Cut(f.Kind, maxKind), Final: f.Final, Result: f.result,

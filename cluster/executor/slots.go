@@ -9,7 +9,7 @@ import (
 type slots struct {
 	mu    sync.Mutex
 	free  int
-	freed chan struct{} // closed when one becomes free
+	freed chan struct{} // closed when a slot becomes free
 }
 
 func newSlots(n int) *slots { return &slots{free: n, freed: make(chan struct{})} }

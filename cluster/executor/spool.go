@@ -39,7 +39,7 @@ type spool struct {
 	// writing guards the file and the fields that describe it.
 	writing sync.Mutex
 	file    *os.File
-	size    int64 // end of the data; zeros follow, up to room
+	size    int64 // offset of the end of the data; the rest of the file is preallocated zeros
 	room    int64
 	broken  bool // a write or sync failed, so the file's contents are unknown
 	closed  bool
@@ -47,7 +47,7 @@ type spool struct {
 	sync func(*os.File) error // fdatasync; replaced in tests
 }
 
-// kept is a record and the size of its lines in the file.
+// kept holds a spooled record and the size of its lines in the file.
 type kept struct {
 	*record
 	bytes int64
@@ -205,7 +205,7 @@ func (s *spool) commit(l *line, durable bool, apply func(n int64)) error {
 }
 
 // flush writes a group. After an earlier failure, it first rewrites the file, whose contents can no longer be trusted.
-// The caller holds writing.
+// The caller holds s.writing.
 func (s *spool) flush(g *group) error {
 	if s.closed {
 		return errors.New("it is closed")
@@ -237,7 +237,7 @@ func (s *spool) flush(g *group) error {
 	s.mu.Unlock()
 	if s.size >= s.compactAt && live < s.size/2 {
 		if err := s.rewrite(); err != nil {
-			s.broken = true // the group itself is durable; the next one tries again
+			s.broken = true // this group is already durable; the next flush retries the rewrite
 		}
 	}
 	return nil

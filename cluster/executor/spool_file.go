@@ -26,9 +26,9 @@ const (
 	oldSuffix = ".json" // suffix of the legacy format's files, one per attempt
 )
 
-// line is one change; one of its fields is set.
+// line is one line of the spool file and records one change. Exactly one of its fields is set.
 type line struct {
-	Format int               `json:"format,omitempty"` // the first line
+	Format int               `json:"format,omitempty"` // the file format's version; set only in the first line
 	Put    *record           `json:"put,omitempty"`
 	End    *ending           `json:"end,omitempty"`
 	Forget entropy.AttemptID `json:"forget,omitempty"`
@@ -181,7 +181,7 @@ func (s *spool) loadOld() (names []string, err error) {
 	return names, nil
 }
 
-// rewrite durably replaces the file with one that holds only the current records. The caller holds writing or has
+// rewrite durably replaces the file with one that holds only the current records. The caller holds s.writing or has
 // exclusive access.
 func (s *spool) rewrite() error {
 	first := line{Format: spoolFormat}

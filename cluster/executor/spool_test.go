@@ -111,7 +111,7 @@ func TestSpool(t *testing.T) {
 		t.Error("a closed spool takes records")
 	}
 	check(t, mustOpen(t, dir), map[string]string{})
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 2 { // the lock and the file
+	if left, err := os.ReadDir(dir); err != nil || len(left) != 2 { // the lock file and the spool file
 		t.Errorf("the directory has %v, %v", left, err)
 	}
 }
@@ -245,7 +245,7 @@ func TestOldSpool(t *testing.T) {
 	check(t, mustOpen(t, dir), want)
 }
 
-// A spool of a newer version is left alone.
+// A spool that was written by a newer version is not modified.
 func TestSpoolOfTheFuture(t *testing.T) {
 	dir := t.TempDir()
 	b, err := (&line{Format: spoolFormat + 1}).encode()

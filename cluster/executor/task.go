@@ -38,8 +38,8 @@ func (t *Task) ActionID() string { return string(t.Order.ActionID) }
 // for handlers registered with [DryRun].
 func (t *Task) DryRun() bool { return t.Order.DryRun }
 
-// Args decodes the arguments into v. Unknown fields are refused, because a
-// misspelled argument must not be ignored. The error is final.
+// Args decodes the arguments into v. Unknown fields are refused, because a misspelled argument must not be ignored. The
+// returned error is not retryable.
 func (t *Task) Args(v any) error {
 	raw := t.Order.Args
 	if len(raw) == 0 || string(raw) == "null" {

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// Config of an [Authenticator]. The zero value works.
+// Config configures an [Authenticator]. The zero value is valid.
 type Config struct {
 	// Now is the clock for token expiry; nil means time.Now.
 	Now func() time.Time
@@ -48,7 +48,7 @@ type Authenticator struct {
 
 	mu     sync.RWMutex
 	tokens map[string]entropy.Token    // by id
-	keys   map[entropy.WorkerID]string // hash by worker
+	keys   map[entropy.WorkerID]string // the hash of each worker's key
 	ended  map[entropy.WorkerID]string // hash of a key that was revoked, by worker
 	bound  map[entropy.WorkerID]boundKey
 	guards map[*guard]struct{}
@@ -151,7 +151,7 @@ func (a *Authenticator) Identify(r *http.Request) (entropy.Principal, time.Time,
 	return p, expires, err
 }
 
-// identify implements Identify. known means that the request was already accepted and is being rechecked.
+// identify implements Identify. The "known" argument means that the request was already accepted and is being rechecked.
 func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal, time.Time, error) {
 	if len(r.Header["Authorization"]) == 0 {
 		if t, until, ok := a.session(r); ok {
@@ -308,8 +308,8 @@ func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.
 	return t, expires, nil
 }
 
-// Replacement returns the command that creates a token with the same rights as t. A token
-// with a name must be revoked or expired first.
+// Replacement returns the command that creates a token with the same rights as t. If t has a name, the command works
+// only after t is revoked or has expired.
 func Replacement(t *entropy.Token) string {
 	if t.Role == entropy.RolePerson {
 		return "entropy user add " + t.Name + " --role " + string(t.Level) + " --tenant " + t.Tenant

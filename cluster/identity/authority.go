@@ -113,7 +113,7 @@ func makeKey(path string) (*ecdsa.PrivateKey, error) {
 		return nil, fmt.Errorf("encode CA key: %w", err)
 	}
 	text := string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
-	if err := createSecretFile(path, text[:len(text)-1]); err != nil { // it adds the newline
+	if err := createSecretFile(path, text[:len(text)-1]); err != nil { // createSecretFile adds the final newline
 		return nil, err
 	}
 	return key, nil

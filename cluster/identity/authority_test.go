@@ -198,7 +198,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// proves C-1: a worker remembers its cluster, and can be made to forget
+// proves C-1: a worker's cluster membership is saved to disk, and Forget deletes it.
 func TestMembership(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := identity.LoadMembership(dir); !errors.Is(err, fs.ErrNotExist) {

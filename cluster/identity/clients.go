@@ -56,8 +56,8 @@ func ParseRequest(text string) (Request, error) {
 	return Request{public: r.PublicKey, Key: hex.EncodeToString(sum[:])}, nil
 }
 
-// IssueClient issues a PEM client certificate for the URI holder. During a rotation, the next CA signs it, so that it
-// remains valid afterward.
+// IssueClient issues a PEM client certificate whose holder is identified by the given URI. During a rotation, the next
+// CA signs it, so that it remains valid afterward.
 func (s *Succession) IssueClient(r Request, holder string, life time.Duration, now time.Time) (cert string, until time.Time, err error) {
 	s.mu.RLock()
 	all := s.present()
@@ -88,8 +88,8 @@ func (s *Succession) IssueClient(r Request, holder string, life time.Duration, n
 
 // Judgment is the result of checking a client certificate.
 type Judgment struct {
-	Good  bool // it belongs to the holder and is currently valid
-	Fresh bool // it need not be replaced yet
+	Good  bool // the certificate belongs to the holder and is currently valid
+	Fresh bool // the certificate need not be replaced yet
 }
 
 // Judge rechecks a connection's client certificate, which may be nil. The handshake verified its chain, but the

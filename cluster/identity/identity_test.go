@@ -160,7 +160,7 @@ func TestRevocation(t *testing.T) {
 	tok.Revoked = true
 	a.Add(tok)
 	ok(false)
-	tok.Revoked, tok.Role = false, entropy.RoleJoin // the stored role decides
+	tok.Revoked, tok.Role = false, entropy.RoleJoin // the credential's role no longer matches the stored one
 	a.Add(tok)
 	ok(false)
 	a.Set(nil)

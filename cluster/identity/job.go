@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// A job token is signed, and not stored. Its id is the job's. The first half of its secret is
-// the assignment, a UUID, and the second half is an HMAC-SHA256 of both.
+// A job token is signed rather than stored. Its ID is the job's ID. The first half of its secret is the assignment ID,
+// a UUID, and the second half is an HMAC-SHA256 of the two IDs.
 const assignmentBytes = secretBytes / 2
 
 // JobToken returns the credential of one attempt of a job. [Authenticator.Identify] accepts it
@@ -51,8 +51,8 @@ func formatAssignment(b []byte) string {
 
 type jobKey struct{}
 
-// AdmitJob refuses the token of a job whose owner has lost access. With the context that it
-// returns, [Authenticator.Guard] ends the request when that happens later.
+// AdmitJob refuses the token of a job whose owner has lost access. It returns a context with which
+// [Authenticator.Guard] cancels the request if the owner loses access later.
 func (a *Authenticator) AdmitJob(ctx context.Context, j *entropy.Job) (context.Context, error) {
 	return context.WithValue(ctx, jobKey{}, j), a.checkOwner(j)
 }

@@ -27,7 +27,7 @@ const (
 //
 // Invariant: a keyring has two secrets during a rotation, and one otherwise.
 type Keyring struct {
-	Version uint64 // from 1
+	Version uint64 // starts at 1
 	Keys    [][]byte
 	// Retired holds former secrets, newest first. Only the control plane keeps them, to answer discovery queries from
 	// members that missed a rotation.

@@ -31,7 +31,7 @@ type Pairing struct {
 	ClusterID string
 	CAPin     string // the CA that the worker sees, or that the control plane uses
 	Worker    entropy.WorkerID
-	KeyHash   string // of the worker's key
+	KeyHash   string // hash of the worker's key
 
 	WorkerNonce, ControlNonce string // 64 hex digits each
 }
@@ -99,8 +99,8 @@ func (p Pairing) Proves(secret, proof string) bool {
 	return hmac.Equal([]byte(p.Proof(secret)), []byte(proof))
 }
 
-// NewCode returns the code for the worker's screen, as in "K7QX2-9MFTB3", and the
-// secret in it.
+// NewCode returns the code for the worker to display, such as "K7QX2-9MFTB3". It also returns the code's secret half
+// separately.
 func (p Pairing) NewCode() (code, secret string) {
 	var b [secretLen]byte
 	rand.Read(b[:])

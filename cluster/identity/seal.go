@@ -22,7 +22,8 @@ type Sealer struct {
 // Derive returns a key for one purpose; see [Derive].
 func (s *Sealer) Derive(purpose string) []byte { return Derive(s.key, purpose) }
 
-// Fence returns the proof that a control plane with this sealer's key has begun an epoch.
+// Fence returns the proof that a control plane holding this sealer's key has taken over in the given epoch. The
+// previous control plane stops when it receives the proof.
 func (s *Sealer) Fence(epoch uint64) entropy.Fence {
 	return entropy.Fence{Epoch: epoch, Proof: base64.RawURLEncoding.EncodeToString(s.Derive("fence/" + strconv.FormatUint(epoch, 10)))}
 }
@@ -49,7 +50,7 @@ func (s *Sealer) Seal(name string, secret []byte) string {
 	return base64.RawURLEncoding.EncodeToString(s.aead.Seal(nil, nil, secret, []byte(name)))
 }
 
-// Open returns the secret that was sealed under the name.
+// Open decrypts a secret that [Sealer.Seal] encrypted with the same name.
 func (s *Sealer) Open(name, sealed string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(sealed)
 	if err == nil {

@@ -31,8 +31,7 @@ func writeFile(path, text string, mode fs.FileMode) error {
 	return nil
 }
 
-// createSecretFile is WriteSecretFile for a path that must not exist yet; else
-// the error is fs.ErrExist.
+// createSecretFile is like WriteSecretFile, but fails with fs.ErrExist if path already exists.
 func createSecretFile(path, secret string) error {
 	if err := atomicfile.Create(path, []byte(secret+"\n"), 0o600); err != nil {
 		return fmt.Errorf("write secret: %w", err)

@@ -89,7 +89,7 @@ func (s *ServerCertificate) Current() (*tls.Certificate, error) {
 	return cert, nil
 }
 
-// issue makes a certificate of the control plane.
+// issue creates a server certificate for the control plane that is valid for the given hosts.
 func (a *Authority) issue(hosts []string, now time.Time) (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

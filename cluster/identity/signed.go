@@ -43,15 +43,15 @@ var ErrStale = entropy.Errorf(entropy.CodeUnauthorized,
 // ErrRepeated is the [ErrStale] for a valid signature that was, or may have been, used before.
 var ErrRepeated = fmt.Errorf("repeated signature: %w", ErrStale)
 
-// boundKey is the public key that belongs to a worker's key.
+// boundKey holds the public signing key that is bound to a worker's credential.
 type boundKey struct {
 	keyHash string
 	public  [ed25519.PublicKeySize]byte
 	runKey  *entropy.RunKey // the most recently used run key, or nil
 }
 
-// BindWorkerKey requires requests that present the worker key with this hash to have a signature that matches public.
-// It cancels open requests that do not.
+// BindWorkerKey binds the worker key with the given hash to a public signing key. Requests that present the worker key
+// must then have a matching signature, and open requests without one are canceled.
 func (a *Authenticator) BindWorkerKey(id entropy.WorkerID, keyHash string, public [ed25519.PublicKeySize]byte) {
 	a.mu.Lock()
 	old := a.bound[id]
@@ -184,14 +184,14 @@ func (b *signedBody) Read(p []byte) (int, error) {
 type replayCache struct {
 	mu        sync.Mutex
 	last, now replayGeneration
-	floor     int64 // signatures of an earlier time are refused
+	floor     int64 // signatures with an earlier timestamp are rejected
 	max       int   // see maxSignatures
 }
 
 type replayGeneration struct {
 	seen   map[[16]byte]struct{} // keyed by the first 16 bytes of the signature, which a sender cannot choose
 	since  int64                 // when this generation started
-	newest int64                 // the latest time that was signed
+	newest int64                 // the latest timestamp among the signatures
 }
 
 // first records a signature and reports whether it is new. at is the signed time and now is the current time, both in

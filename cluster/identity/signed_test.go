@@ -95,7 +95,7 @@ func TestSignatureAdmitsOnce(t *testing.T) {
 func TestWhoHasToSign(t *testing.T) {
 	for _, c := range []struct {
 		conf                     identity.Signing
-		free, bound, signed, own bool // free, bound: an unsigned call passes before, after binding; signed: a signed call passes
+		free, bound, signed, own bool // whether a call is accepted if unsigned before binding (free), unsigned after it (bound), or signed
 	}{
 		{identity.SignOnceSeen, true, false, true, true},
 		{identity.SignRequired, false, false, true, true},

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 )
 
-// SigningKeyFile holds the private key by which a worker signs its calls, 0600. It never
-// leaves the worker; the control plane learns the public half.
+// SigningKeyFile holds the private key with which a worker signs its calls. Its mode is 0600. The private key never
+// leaves the worker; the control plane receives only the public key.
 const SigningKeyFile = "signing.key"
 
 // LoadOrCreateSigningKey returns the private key at path, generating it if the file is missing. Concurrent processes get

@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// The files of a [Succession] beside those of an [Authority].
+// The files that a [Succession] uses in addition to those of an [Authority].
 const (
 	nextKeyFile  = "ca-next.key"   // 0600, while a rotation is under way
 	nextCertFile = "ca-next.pem"   // the next CA's certificate
@@ -45,7 +45,7 @@ type Succession struct {
 
 	changing sync.Mutex // serializes rotation steps, the only writers of the fields that mu guards
 
-	mu      sync.RWMutex // never held for long: handshakes wait for it
+	mu      sync.RWMutex // never held for long, because handshakes need this lock
 	own     *Authority
 	next    *Authority          // nil unless a rotation is under way
 	former  []*x509.Certificate // cross-certificates, newest first: each CA signed by its predecessor, back to the first
@@ -75,7 +75,7 @@ func OpenSuccession(dir, clusterID, pin, next string, now time.Time) (*Successio
 		err = nil
 	case s.next.Pin() == pin: // the promotion was journaled, but the files were not updated
 		err = s.Promote()
-	case s.next.Pin() != next: // the next authority was made, and then not journaled
+	case s.next.Pin() != next: // the next CA was created but never journaled
 		s.next = nil
 		err = errors.Join(s.discard(), s.publish())
 	}
@@ -118,7 +118,7 @@ func (s *Succession) finishPromotion(cert *x509.Certificate) error {
 	return remove(s.path(nextCertFile))
 }
 
-// readNext reads the next authority; fs.ErrNotExist when there is none.
+// readNext loads the next CA. It returns fs.ErrNotExist if there is none.
 func (s *Succession) readNext() (*Authority, error) {
 	key, err := readKey(s.path(nextKeyFile))
 	if err != nil {

@@ -30,11 +30,11 @@ import (
 const (
 	prefix       = "ent_"
 	secretBytes  = 32
-	secretLength = 43 // of 32 bytes in base64url without padding
-	sumLength    = 8  // of a CRC-32C in hex
+	secretLength = 43 // length of 32 bytes in base64url without padding
+	sumLength    = 8  // length of a CRC-32C in hex
 
-	// MaxLength is the longest credential, in bytes, also as an [entropy.Ticket].
-	// Anything longer is refused unread.
+	// MaxLength is the maximum length of a credential in bytes, including one wrapped in an [entropy.Ticket]. Longer
+	// input is rejected without being parsed.
 	MaxLength = len("ent1.") + entropy.MaxIDLength + 1 + 64 + 1 + len(prefix) + 16 + 1 + entropy.MaxIDLength + 1 + secretLength + 1 + sumLength
 )
 
@@ -127,7 +127,7 @@ func Parse(text string) (Credential, error) {
 		return fail("is from a different release of Entropy")
 	}
 	body, ok := strings.CutPrefix(text, prefix)
-	tail := secretLength + 2 + sumLength // _secret_sum
+	tail := secretLength + 2 + sumLength // length of the suffix _<secret>_<checksum>
 	if !ok {
 		return fail("is not an Entropy token: it must begin with ent")
 	}

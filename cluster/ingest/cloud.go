@@ -12,8 +12,8 @@ import (
 
 var uuid = lazyregexp.New(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
-// fromCloud converts a parsed CloudEvent into an envelope document. raw is the original CloudEvent, and came is its
-// arrival time.
+// fromCloud converts a parsed CloudEvent into an envelope document. raw is the original CloudEvent, and the "came"
+// argument is its arrival time.
 func fromCloud(e *entropy.Event, raw map[string]any, came time.Time) (map[string]any, error) {
 	source, _ := raw["source"].(string)
 	if !uuid().MatchString(e.ID) { // other IDs are unique only within their source

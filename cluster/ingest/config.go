@@ -89,11 +89,11 @@ type Rule struct {
 	IdempotencyKey string `yaml:"idempotency_key"`
 	System         string `yaml:"source"` // template; "" means the rule's name
 
-	Tags      map[string]string `yaml:"tags"`      // name: template
-	Attrs     map[string]string `yaml:"attrs"`     // name: path; the value is copied unchanged
+	Tags      map[string]string `yaml:"tags"`      // maps each tag name to a template
+	Attrs     map[string]string `yaml:"attrs"`     // maps each attr name to a path; the value is copied unchanged
 	Keep      bool              `yaml:"keep"`      // the other top-level fields become attrs, too
-	Rename    map[string]string `yaml:"rename"`    // old name: new name, for attrs copied by Keep
-	Durations map[string]Span   `yaml:"durations"` // attr: milliseconds between two times
+	Rename    map[string]string `yaml:"rename"`    // maps old names to new names, for attrs copied by Keep
+	Durations map[string]Span   `yaml:"durations"` // maps each attr name to two time fields; the value is their difference in milliseconds
 	Drop      []string          `yaml:"drop"`      // attrs that are left out
 	Hash      []string          `yaml:"hash"`      // tags and attrs that become a keyed hash
 }
@@ -181,7 +181,7 @@ type template struct {
 
 var placeholder = lazyregexp.New(`\{([^{}]*)\}`)
 
-// timeTemplate returns the template that a rule's TS means: a path is one, too.
+// timeTemplate converts a rule's TS setting to a template, by putting a bare path in braces.
 func timeTemplate(ts string) string {
 	if ts == "" || strings.Contains(ts, "{") {
 		return ts

@@ -23,9 +23,9 @@ type change struct {
 	kafka map[string]any // the topic, partition and offset; nil if unknown
 }
 
-// debezium returns the document that rules see for a Debezium record, or nil if item is
-// something else. It has the record's own fields, and table, key, key_from, time, change_id and kafka.
-// A record that is not a change has only op: tombstone, heartbeat, transaction or schema.
+// debezium returns the document that rules see for a Debezium record, or nil if item is something else. The document
+// has the record's own fields plus "table", "key", "key_from", "time", "change_id" and "kafka". For a record that is
+// not a data change, it has only the field "op", which is tombstone, heartbeat, transaction or schema.
 func debezium(item []byte) map[string]any {
 	c := unwrapKcat(item)
 	c.text, c.key = withoutSchema(c.text), withoutSchema(c.key)
@@ -70,8 +70,8 @@ func debezium(item []byte) map[string]any {
 	return doc
 }
 
-// rowImages are the fields that may hold a row's key, the most complete first. MongoDB
-// connectors before Debezium 2.0 wrote filter.
+// rowImages are the fields that may hold a row's key, the most complete first. MongoDB connectors before Debezium 2.0
+// put the key in "filter".
 var rowImages = []string{"after", "before", "filter"}
 
 // unwrapKcat removes the envelope of kcat -J, if item has one.
@@ -128,7 +128,7 @@ func (c *change) id(doc, source map[string]any) string {
 		delete(position, "sequence") // sequence includes the last commit that the connector saw, which can vary
 	}
 	same["source"] = position
-	text, _ := appendDocument(nil, same) // it was decoded from JSON
+	text, _ := appendDocument(nil, same) // cannot fail: the value was decoded from JSON
 	if doc["after"] == nil && doc["before"] == nil {
 		text = append(text, keyText(c.key)...)
 	}

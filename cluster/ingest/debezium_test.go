@@ -22,7 +22,7 @@ func document(op, fields string) string {
 	return fmt.Sprintf(`{%s,"source":{"connector":"mongodb","ts_ms":1767189906000,"collection":"users","ord":3},"op":%q}`, fields, op)
 }
 
-// kcat wraps a message as kcat -J does. Null is written as "".
+// kcat wraps a Kafka message in the JSON envelope of kcat -J. An empty key or value becomes null.
 func kcat(offset int, key, value string) string {
 	m := map[string]any{"topic": "shop.orders", "partition": 1, "offset": offset, "ts": 1, "key": nil, "payload": nil}
 	for name, text := range map[string]string{"key": key, "payload": value} {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A document is read and written as encoding/json does it.
+// Documents are decoded and encoded exactly as encoding/json would do it.
 func FuzzDocument(f *testing.F) {
 	for _, seed := range []string{`{}`, `null`, `[1]`, `{"b":1.50e3,"a":{"z":"<é>\n","Y":-0}}`, ` {"a":[1,{"b":null}],"t":true,"\u0061b":""} `, `{"a":01}`, `{"a":"\x"}`, `{"a":1,"a":2}`} {
 		f.Add([]byte(seed))

@@ -82,13 +82,13 @@ func must[T any](v T, err error) T {
 }
 
 // Normalize converts an item into an observation; kept is false if a rule discards it. A CloudEvent needs no matching
-// rule, and its time defaults to came, the arrival time. An error explains why the item cannot be converted.
+// rule, and its time defaults to the given arrival time. An error explains why the item cannot be converted.
 func (n *Normalizer) Normalize(item []byte, came time.Time) (o entropy.Observation, kept bool, err error) {
 	return n.NormalizeNext(item, 0, came)
 }
 
-// NormalizeNext is like Normalize for a repeated item; equal is the number of identical items before it. If the item
-// has no ID, each repetition becomes a distinct event.
+// NormalizeNext is like Normalize for a repeated item; the "equal" argument is the number of identical items before it.
+// If the item has no ID, each repetition becomes a distinct event.
 func (n *Normalizer) NormalizeNext(item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
 	return n.normalize(nil, item, equal, came)
 }
@@ -135,8 +135,8 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 	return n.finish(doc, &n.style, item, equal)
 }
 
-// formerID is the field of an envelope with the ID that earlier releases gave the same record.
-// It travels with the event because entropy import applies rules on the client.
+// formerID is the name of the envelope field that holds the ID that earlier releases gave the same record. It travels
+// with the event because entropy import applies rules on the client.
 const formerID = "former_id"
 
 // ruleFor returns the first rule that matches an item, and the document that it matched.
@@ -288,7 +288,7 @@ func hash(fields map[string]any, name string, key []byte) {
 	}
 	s, plain := scalar(v)
 	if !plain {
-		b, _ := json.Marshal(v) // it was decoded from JSON
+		b, _ := json.Marshal(v) // cannot fail: the value was decoded from JSON
 		s = string(b)
 	}
 	mac := hmac.New(sha256.New, key)
@@ -416,7 +416,7 @@ func legacyID(doc map[string]any) string {
 			return s
 		}
 	}
-	body, err := json.Marshal(doc) // the keys of a map are sorted
+	body, err := json.Marshal(doc) // deterministic, because Marshal sorts map keys
 	if err != nil {
 		return ""
 	}

@@ -87,8 +87,8 @@ func (n *Normalizer) keepsTags(tags map[string]string) bool {
 
 func byName(a, b member) int { return bytes.Compare(a.name, b.name) }
 
-// sortedMembers appends an object's members to all and sorts them. It returns false if the fast parser cannot read the
-// object or a name is duplicated.
+// sortedMembers appends an object's members to the given slice and sorts them. It returns false if the fast parser
+// cannot read the object or a name is duplicated.
 func sortedMembers(all []member, text []byte) (_ []member, ok bool) {
 	ok = skim.Object(text, func(name, value []byte) bool {
 		all = append(all, member{name, value})

@@ -6,10 +6,10 @@ import "github.com/prometheus/client_golang/prometheus"
 type ActivityStats struct {
 	CPUs       float64
 	Memory     int64   // bytes
-	Unmeasured int     // jobs that CPUs and Memory leave out
-	GPUs       float64 // held by jobs, and with a known utilization
+	Unmeasured int     // number of jobs that are not included in CPUs and Memory
+	GPUs       float64 // number of GPUs that jobs hold, counting only GPUs with a known utilization
 	BusyGPUs   float64
-	Notices    map[string]int // jobs by the kind of their notice
+	Notices    map[string]int // number of jobs with an activity notice, by kind of notice
 }
 
 func newActivityCollector(source func() ActivityStats) prometheus.Collector {

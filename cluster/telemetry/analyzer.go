@@ -4,7 +4,7 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // AnalyzerStats holds the anomaly analyzer's statistics.
 type AnalyzerStats struct {
-	Live        bool    // it has caught up with the ledger
+	Live        bool    // the analyzer has caught up with the ledger
 	Lag         uint64  // unprocessed ledger rows
 	Phi         float64 // system entropy, bits per event
 	Silent      int     // event sources that are unusually silent

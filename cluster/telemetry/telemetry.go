@@ -29,7 +29,7 @@ type StatusSource interface {
 // JournalStats holds a journal's statistics since it was opened.
 type JournalStats struct {
 	Commits       uint64    // group commits
-	Events        uint64    // events in them
+	Events        uint64    // events in those commits
 	CommitSeconds Histogram // latency of a commit, fsync included
 	BatchEvents   Histogram // events in one commit
 	QueuedAppends int       // appends that wait for the next commit
@@ -56,7 +56,7 @@ type Histogram struct {
 type Config struct {
 	// Version is the release, for entropy_build_info; "" means "dev".
 	Version string
-	// Status gives the state of the fabric at each scrape; nil leaves its metrics out.
+	// Status supplies the cluster's state at each scrape. If it is nil, those metrics are omitted.
 	Status StatusSource
 	// Journal gives the journal's statistics at each scrape; nil leaves them out.
 	Journal func() JournalStats
@@ -64,11 +64,12 @@ type Config struct {
 	Analyzer func() AnalyzerStats
 	// Rules gives the rules' figures at each scrape; nil leaves them out.
 	Rules func() RulesStats
-	// Healing gives the figures of the remedies at each scrape; nil leaves them out.
+	// Healing returns the self-healing statistics at each scrape. If it is nil, those metrics are omitted.
 	Healing func() HealingStats
 	// Activity gives the resource use of the running jobs at each scrape; nil leaves it out.
 	Activity func() ActivityStats
-	// Outbox gives how far the journal is relayed to each sink at each scrape; nil leaves it out.
+	// Outbox returns, at each scrape, the progress of relaying the journal to each sink. If it is nil, those metrics
+	// are omitted.
 	Outbox func() []OutboxStats
 	// Timeout bounds one reading of Status; 0 means 5 s.
 	Timeout time.Duration

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 )
 
-// source is a StatusSource.
+// source is a fake StatusSource.
 type source struct {
 	status entropy.Status
 	err    error
@@ -169,7 +169,7 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-// proves attack 23: a log line cannot be split
+// proves attack 23: a logged value cannot split a log line in two.
 func TestLogger(t *testing.T) {
 	for _, format := range []string{"", telemetry.FormatText, telemetry.FormatJSON} {
 		var b bytes.Buffer

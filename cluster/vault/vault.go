@@ -47,7 +47,7 @@ type Config struct {
 // Vault keeps secrets. It is safe for concurrent use.
 type Vault struct {
 	Config
-	mu   sync.Mutex // held while a change is journaled: secrets change seldom
+	mu   sync.Mutex // held while a change is journaled, which is acceptable because changes are rare
 	kept map[string]*entropy.Secret
 }
 
@@ -92,7 +92,8 @@ func (v *Vault) discard(file string) {
 	}
 }
 
-// tenantOf applies the same default to tenant as for the caller's jobs, and checks that the caller may access it.
+// tenantOf returns the given tenant or, if it is empty, the default tenant of the caller's jobs. It fails if the caller
+// may not access that tenant.
 func tenantOf(ctx context.Context, tenant string) (string, error) {
 	who := entropy.PrincipalFrom(ctx)
 	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
@@ -155,7 +156,7 @@ func (v *Vault) change(ctx context.Context, tenant, name, file string) (entropy.
 		_, err = v.Journal.Append(context.WithoutCancel(ctx), change)
 	}
 	if err != nil {
-		if entropy.ErrorCode(err) != entropy.CodeUnknown { // after CodeUnknown it may be journaled, so leave the file for Open to check
+		if entropy.ErrorCode(err) != entropy.CodeUnknown { // after CodeUnknown the change may have been journaled, so leave the file for Open to check
 			v.discard(file)
 		}
 		return entropy.SecretInfo{}, err
@@ -273,8 +274,8 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 	return entropy.SecretValues{Values: values}, nil
 }
 
-// UsedBy returns the values of a job's secrets, so that they can be removed from its output. It
-// reports false if it does not know them all: one is a file at the worker, or has changed since the job started.
+// UsedBy returns the values of a job's secrets, so that they can be removed from its output. It reports false if some
+// value is unknown, because that secret is a file on the worker or has changed since the job started.
 func (v *Vault) UsedBy(j *entropy.Job) (values []string, complete bool) {
 	if j.StartedAt == nil {
 		return nil, true

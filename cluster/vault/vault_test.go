@@ -180,7 +180,7 @@ func TestTenantsOfSecrets(t *testing.T) {
 	b.set(oda, "hf", "of all")
 	for what, c := range map[string]struct {
 		who    context.Context
-		tenant string // of the job
+		tenant string // the job's tenant
 		want   entropy.Code
 	}{
 		"her own": {ann, "blue", ""}, "of another tenant": {bob, "red", entropy.CodeNotFound}, "an operator's, of all": {oda, "", ""},
@@ -205,7 +205,7 @@ func TestTenantsOfSecrets(t *testing.T) {
 	code(t, "oda changes ann's", err, entropy.CodeForbidden)
 }
 
-// proves S-5: values go to the worker that holds the assignment, while it holds it
+// proves S-5: secret values are sent only to the worker that holds the job's assignment, and only while it holds it.
 func TestOnlyForTheAssignment(t *testing.T) {
 	b := newBench(t)
 	b.set(as(t, entropy.RoleUser, "ann", "blue"), "hf", "v")

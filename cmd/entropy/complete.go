@@ -94,7 +94,7 @@ func complete(a *cli.App, f completer) cobra.CompletionFunc {
 // word is empty, the numbers and names that do.
 func jobNames(ctx context.Context, s cli.Client, word string) (all []string, err error) {
 	filters := []entropy.JobFilter{{OmitEnv: true, Search: word, Limit: 50}}
-	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // a search does not cover numbers
+	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // the Search filter does not match job numbers
 		filters = append(filters, entropy.JobFilter{OmitEnv: true, Number: n, Limit: 1}, entropy.JobFilter{OmitEnv: true, Limit: 200})
 	}
 	seen := map[string]bool{"": true}

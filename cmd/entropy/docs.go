@@ -28,7 +28,7 @@ func docsCommand(a *cli.App) *cobra.Command {
 		Long: `Print the command reference as Markdown. With DIR, write it there instead, one page per
 command, and remove the generated pages of commands that no longer exist.`}
 	return a.Command(c, func(_ context.Context, args []string) error {
-		// A tree without environment variables has the same defaults on every machine.
+		// Build the commands with an empty environment, so that the defaults are the same on every machine.
 		all := referencePages(rootCommand(&cli.App{Stdout: io.Discard, Stderr: io.Discard, Env: func(string) string { return "" }, Now: a.Now}))
 		if len(args) > 0 {
 			return writePages(args[0], all)
@@ -160,7 +160,7 @@ var (
 	markup     = strings.NewReplacer("<", `\<`, "*", `\*`, "\n#", "\n\\#")
 )
 
-// prose escapes what Markdown would interpret, and links the pages of the manual.
+// prose escapes Markdown's special characters in s, and turns references to manual pages into links.
 func prose(s string) string {
 	return manualPage.ReplaceAllString(markup.Replace(s), "[$0](../../$1)")
 }

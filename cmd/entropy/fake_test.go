@@ -51,7 +51,7 @@ type fakeService struct {
 	filter  entropy.JobFilter
 	subs    []entropy.Submission
 	blobs   map[string][]byte
-	alsoPut entropy.Service // if set, it gets each blob too
+	alsoPut entropy.Service // if set, each uploaded blob is also stored here
 	pieces  map[string][]entropy.LogChunk
 	files   map[string][]byte
 	workers []entropy.WorkerInfo

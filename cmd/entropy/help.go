@@ -20,7 +20,7 @@ network. To try it:
   entropy up                  # start a control plane and a worker on this machine
   entropy run -- echo hello   # in another terminal: run a job and print its output`
 
-// rootTopics ends the general help. Each paragraph is a title and an indented text.
+// rootTopics is the last part of the top-level help. Each paragraph consists of a title and indented text.
 const rootTopics = `Naming a job:
   17          its number, as listed by entropy jobs; 17.3 or 17_3 is member 3 of array 17
   ID          its ID, or the first or last eight characters of a generated ID, if unique

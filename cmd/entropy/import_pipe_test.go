@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// listeningInbox reports the size of each call.
+// listeningInbox is a fake inbox that sends the number of items in each call on a channel.
 type listeningInbox struct {
 	inbox
 	sent chan int

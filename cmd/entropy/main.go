@@ -46,8 +46,8 @@ func main() {
 }
 
 // untilSignal returns a context that is canceled by the first SIGINT or SIGTERM, so that commands can stop cleanly. A
-// second signal exits at once. Calling take disables this handling and returns a channel that delivers the signals,
-// including SIGHUP, to the caller.
+// second signal exits at once. Calling the returned take function disables this handling and returns a channel that
+// delivers the signals, including SIGHUP, to the caller.
 func untilSignal(parent context.Context) (ctx context.Context, stop func(), take func() <-chan os.Signal) {
 	ctx, cancel := context.WithCancelCause(parent)
 	signals := make(chan os.Signal, 2)

@@ -113,11 +113,11 @@ exit 0
 // unprivileged user, even if root runs the tests.
 type manualLab struct {
 	dir     string
-	program string // a copy of the binary: the account may not be able to read root's
+	program string // a copy of the binary, because the unprivileged user may be unable to read the original
 	*role
 }
 
-// nobody is the reader's account when the tests are started by root.
+// nobody is the UID under which the manual's commands run if root starts the tests.
 const nobody = 65534
 
 // asReader makes cmd run in the directory home, as an unprivileged user who owns that directory.

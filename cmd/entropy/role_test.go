@@ -21,7 +21,7 @@ import (
 // TestMain cleans up leftover processes and files, however the tests end.
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
-// role is a running control plane.
+// role is a control plane process that a test has started.
 type role struct {
 	*testbed.Process
 	url string

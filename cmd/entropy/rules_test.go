@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// ruler is a control plane that applies rules.
+// ruler is a fake control plane that serves rules and suggestions.
 type ruler struct {
 	cli.Client
 	report   entropy.RuleReport

@@ -74,7 +74,7 @@ func TestSubmitGivesUpNamingTheID(t *testing.T) {
 		if code != 6 || b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "--id "+string(b.service.subs[0].ID)) {
 			t.Errorf("exit %d, stdout %q, stderr %q", code, b.stdout.String(), b.stderr.String())
 		}
-		const maxPause = 3 * time.Second // between two tries
+		const maxPause = 3 * time.Second // longest pause between two tries
 		if took := time.Since(start); took < cli.SendPatience || took > cli.SendPatience+2*maxPause {
 			t.Errorf("gave up after %s, want about %s", took, cli.SendPatience)
 		}

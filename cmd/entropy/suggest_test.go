@@ -154,7 +154,7 @@ func valued(c *cobra.Command, command []string) bool {
 // wrong returns the reason why a command is invalid, or "".
 func wrong(root *cobra.Command, command []string) string {
 	if i := slices.Index(command, "x1"); i > 0 && command[i-1] == "--failed" {
-		command[i] = "1" // it takes only numbers
+		command[i] = "1" // --failed accepts only numbers
 	}
 	c, args, err := root.Find(command)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// orderTable returns 300 orders of three steps in March. In row, ROW, ORDER, STEP and PLACED
-// stand for values, and the text between braces is the layout of the step's time.
+// orderTable returns a table of 300 orders in March, with three steps each. The row argument is a template: ROW, ORDER,
+// STEP and PLACED are replaced by values, and the text between braces is the layout of the step's time.
 func orderTable(header, row string) string {
 	text := header + "\n"
 	for i := range 900 {

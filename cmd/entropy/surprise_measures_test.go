@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// runTable returns a CSV table of 70 nightly runs of three jobs. Each row ends with the argument good, except that from the
-// 41st night on the first two jobs use bad. In both arguments, N stands for a small number, and END and LATE for end times.
+// runTable returns a CSV table of 70 nightly runs of three jobs. Each row ends with the "good" argument, except that
+// the first two jobs use the "bad" argument from the 41st night on. In both arguments, N stands for a small number, and
+// END and LATE for end times.
 func runTable(header, good, bad string) string {
 	text := header + "\n"
 	for i := range 210 {

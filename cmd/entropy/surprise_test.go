@@ -72,7 +72,7 @@ func (f *fakeAnalyzer) Action(_ context.Context, id entropy.ActionID) (entropy.A
 	return x, f.call("action")
 }
 
-// EntropyGraph knows the kind "supplier" only.
+// EntropyGraph returns a graph only for the entity kind "supplier".
 func (f *fakeAnalyzer) EntropyGraph(_ context.Context, kind string, _, _ int) (entropy.EntropyGraph, error) {
 	if kind != "supplier" {
 		return entropy.EntropyGraph{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", kind)
@@ -81,7 +81,7 @@ func (f *fakeAnalyzer) EntropyGraph(_ context.Context, kind string, _, _ int) (e
 		Edges: []entropy.GraphEdge{{From: "n0", To: "n1", Count: 3, P: 1}}}, nil
 }
 
-// EntropyCases knows the kind "order" only.
+// EntropyCases returns cases only for the entity kind "order".
 func (f *fakeAnalyzer) EntropyCases(_ context.Context, entity string, _ int) (entropy.EntropyCases, error) {
 	if entity != "order" {
 		return entropy.EntropyCases{}, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q was seen", entity)
@@ -90,7 +90,7 @@ func (f *fakeAnalyzer) EntropyCases(_ context.Context, entity string, _ int) (en
 		Variants: []entropy.EntropyVariant{{Steps: []string{"packed", "sent"}, Cases: 4, Share: 1, P50: 3_600_000, P90: 7_200_000, Waits: "packed → sent", Waiting: 3_000_000, Example: "order-7"}}}, nil
 }
 
-// EntropyDue knows one due time.
+// EntropyDue returns a single due time.
 func (f *fakeAnalyzer) EntropyDue(context.Context, string) ([]entropy.EntropyDue, error) {
 	return []entropy.EntropyDue{{EntityID: "job:report", Step: "ran", Status: "EXPECTED", DueAt: time.Date(2026, 3, 2, 9, 0, 0, 0, time.UTC), N: 25}}, nil
 }

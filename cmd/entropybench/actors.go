@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// sleeper is an actor that replies with the count of its messages, and sleeps after them.
+// sleeper is an actor that replies with the number of messages it has received, and then goes to sleep.
 var sleeper = job.Define[int, int]("sleeper", job.Actor())
 
 func handleSleeper(ctx context.Context, _ int) (int, error) {

@@ -76,7 +76,7 @@ func runTime(pid int) (sum time.Duration) {
 	names, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	for _, name := range names {
 		var ran time.Duration
-		b, _ := os.ReadFile(name) // it may have ended
+		b, _ := os.ReadFile(name) // the thread may have exited
 		fmt.Sscan(string(b), &ran)
 		sum += ran
 	}
@@ -99,7 +99,7 @@ func workersMain(dir, server, count string) int {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
-		running.Go(func() { _ = w.Run(ctx) }) // it ends with the program
+		running.Go(func() { _ = w.Run(ctx) }) // the worker runs until the program exits
 	}
 	<-ctx.Done()
 	return 0

@@ -64,7 +64,8 @@ func timeEach(name string, call func() error) error {
 	return nil
 }
 
-// rateOf prints the calls per second of concurrent callers. The measured time includes a final call to last.
+// rateOf prints the calls per second of concurrent callers. The measured time includes a final call to the function
+// passed as "last".
 func rateOf(name string, callers int, call, last func() error) error {
 	const calls = 3200 // two runs fit into one mailbox
 	began, errs := time.Now(), make([]error, callers)

@@ -68,7 +68,7 @@ func ownProcesses() map[string]time.Duration {
 	self, _ := os.Readlink("/proc/self/exe")
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {
-		b, _ := os.ReadFile(name) // it may have ended
+		b, _ := os.ReadFile(name) // the process may have exited
 		exe, _ := os.Readlink(filepath.Join(filepath.Dir(name), "exe"))
 		args := strings.Split(string(b), "\x00")
 		if exe != self || len(args) < 3 {

@@ -145,7 +145,7 @@ func startControl(ctx context.Context, dir string) (*exec.Cmd, string, error) {
 }
 
 func stop(cmd *exec.Cmd) {
-	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
+	_ = cmd.Process.Signal(syscall.SIGTERM) // the process may have exited already
 	_ = cmd.Wait()
 }
 

@@ -49,7 +49,7 @@ func healCommand(args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
-// figures collects one measure over the runs.
+// figures holds the values of one metric across simulation runs.
 type figures []float64
 
 func (f figures) text(format string) string {
@@ -69,7 +69,7 @@ func (f figures) atMost(limit float64) (n int) {
 	return n
 }
 
-// without returns the time of a batch on the fleet without its bad worker.
+// without returns how many seconds a batch takes if the faulty worker is removed from the fleet.
 func (r *healRun) without(seed int) float64 {
 	took, _ := healsim.Fleet{Workers: r.Workers - 1, Usual: r.Usual}.World(r.remedies, uint64(seed), nil).Batch(healsim.Sweep, healsim.Members)
 	return took.Seconds()
@@ -182,7 +182,8 @@ func (r *healRun) repaired() string {
 		back[0].text("%.1f"), len(back[0]), back[1].text("%.1f"), len(back[1]))
 }
 
-// blackHoles reports what a black hole costs, and what the brake costs if the jobs are at fault.
+// blackHoles prints how many jobs fail because of a black hole, a worker that fails every job immediately. It also
+// prints how much the brakes slow down jobs that fail on every worker.
 func blackHoles(stdout io.Writer, seeds int) {
 	fmt.Fprintf(stdout, "\nOne black hole among three workers, 1,000 jobs of ten minutes; median (worst) of %d runs\n", seeds)
 	for _, slots := range []int{2, 32} {
@@ -199,7 +200,7 @@ func blackHoles(stdout io.Writer, seeds int) {
 	}
 }
 
-// soundFleets reports the false alarms on sound workers.
+// soundFleets prints the number of false alarms in fleets whose workers are all healthy.
 func soundFleets(stdout io.Writer, seeds, days int) {
 	fmt.Fprintf(stdout, "\nSound workers, remedies on\n")
 	lab, wronged := healsim.HealthyLab(1, days)

@@ -64,7 +64,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return historiesCommand(ctx, args, stdout, stderr)
 }
 
-// newFlags returns a flag set whose usage message starts with about.
+// newFlags returns a flag set whose usage message starts with the given description.
 func newFlags(name, about string, stderr io.Writer) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(stderr)

@@ -66,7 +66,7 @@ type studyOptions struct {
 	stderr           io.Writer
 }
 
-// noPreemption is out of the range of priorities.
+// noPreemption is a value above every valid priority, which disables preemption.
 const noPreemption = entropy.MaxPriority + 1
 
 // span defines a duration flag that also accepts days.

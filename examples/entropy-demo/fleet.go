@@ -33,7 +33,7 @@ esac
 rm "$0/hang-$ENTROPY_INDEX" 2>/dev/null && exec sleep 3600
 exec sleep $1`
 
-// fleet is a control plane with the built-in rules and workers of two slots, each a process.
+// fleet is a control plane with the built-in rules, plus workers with two slots each. All run as separate processes.
 type fleet struct {
 	dir       string
 	client    *entropy.Client
@@ -100,7 +100,7 @@ func (f *fleet) spawn(binary, logFile string, args ...string) error {
 func (f *fleet) stop() {
 	for i := len(f.processes) - 1; i >= 0; i-- {
 		c := f.processes[i]
-		_ = c.Process.Signal(syscall.SIGTERM) // it may have ended
+		_ = c.Process.Signal(syscall.SIGTERM) // the process may have exited
 		impatient := time.AfterFunc(15*time.Second, func() { _ = c.Process.Kill() })
 		_ = c.Wait()
 		impatient.Stop()
@@ -161,7 +161,7 @@ func attemptsOn(until time.Time, batches ...batch) (n int) {
 	return n
 }
 
-// firstAlarm returns the first alarm of a channel about the bad worker, or nil.
+// firstAlarm returns the first alarm about the bad worker on the given detection channel, or nil if there is none.
 func (f *fleet) firstAlarm(ctx context.Context, channel string) (*entropy.Deviation, error) {
 	all, err := f.client.Deviations(ctx, entropy.DeviationFilter{Entity: "worker:" + badWorker, Channel: channel, Recent: true})
 	if err != nil || len(all) == 0 {

@@ -24,7 +24,7 @@ func playHealing(ctx context.Context, c config, dir string) error {
 	}
 	s := &healingStory{fleet: f}
 	say("1. Three workers run arrays of %d jobs, in a new data directory with the built-in rules.", members)
-	for range 2 { // everything is surprising at first
+	for range 2 { // warm up, because the untrained analyzer finds every event surprising
 		if _, err := f.run(ctx, false); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ type story struct {
 	deviation  entropy.Deviation
 	suggestion entropy.Suggestion
 	action     entropy.ActionInfo
-	windows    int // slow windows until detection
+	windows    int // number of slow windows until the slowdown was detected
 	healing    int // normal windows until recovery
 	result     string
 	story      []string

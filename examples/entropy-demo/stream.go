@@ -21,7 +21,7 @@ const series = "nab/data/realKnownCause/ec2_request_latency_system_failure.csv"
 // every is the interval between measurements.
 const every = 5 * time.Minute
 
-// learnt is the number of training measurements, and needed the total that the demo uses.
+// learnt is the number of training measurements. The constant "needed" is the total number that the demo uses.
 const (
 	learnt = 2300
 	needed = learnt + 20*window

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-// demo is one demonstration.
+// demo holds the state of one run of the demonstration.
 type demo struct {
 	config
 	dir      string

@@ -103,8 +103,8 @@ func (l *lab) processes() ([]harness.Process, error) {
 // goneTimeout is how long killed processes may take to exit.
 const goneTimeout = 10 * time.Second
 
-// kill simulates a power loss on the machines. It sends SIGKILL to every process, parents first, so that none can record
-// its child's death. The processes in seen are killed first, without the delay of a new scan.
+// kill simulates a power loss on the machines. It sends SIGKILL to every process, parents first, so that none can record its
+// child's death. The processes passed in the first argument are killed first, without the delay of a new scan.
 func (l *lab) kill(seen []harness.Process, machines ...*machine) error {
 	killed := map[int]bool{} // an exiting process can no longer be matched to its machine
 	for _, p := range seen {

@@ -42,7 +42,7 @@ func (d *demo) strike(ctx context.Context) error {
 	return d.killVictim(ctx, below(all, d.victim.dir))
 }
 
-// busy waits until at least n jobs of a worker wait at the gate, and returns them.
+// busy waits until at least n jobs on a worker are blocked by the gate directory (see script), and returns them.
 func (d *demo) busy(ctx context.Context, m *machine, n int) ([]witness.Seen, error) {
 	for {
 		running, _, err := readSpool(ctx, spoolOf(m))
@@ -91,8 +91,8 @@ func seen(h entropy.Held) witness.Seen {
 	return witness.Seen{JobID: h.JobID, AssignmentID: h.AssignmentID}
 }
 
-// killVictim kills the victim and records which assignments were running: those with a process in doomed and no result
-// in the spool.
+// killVictim kills the victim and records which assignments were running: those with one of the given processes and no
+// result in the spool.
 func (d *demo) killVictim(ctx context.Context, doomed []harness.Process) error {
 	if err := d.lab.kill(doomed, d.victim); err != nil {
 		return err
@@ -110,8 +110,7 @@ func (d *demo) killVictim(ctx context.Context, doomed []harness.Process) error {
 	return d.unreported(ctx)
 }
 
-// unreported makes sure that the control plane does not know the results that
-// the dead machine holds.
+// unreported checks that the control plane has not received the results in the killed worker's spool.
 func (d *demo) unreported(ctx context.Context) error {
 	for _, s := range d.witness.Spooled {
 		j, err := d.client.Job(ctx, s.JobID)

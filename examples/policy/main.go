@@ -22,7 +22,7 @@ func score(_ *entropy.Policy, j *entropy.Job) float64 {
 	if limit := j.Spec.RunTimeout.D().Seconds(); limit > 0 {
 		short = limit
 	}
-	return arrived + short/wide // a wide, short job passes others by minutes, never by hours
+	return arrived + short/wide // a short job with many CPUs moves ahead by minutes, never by hours
 }
 
 func main() {

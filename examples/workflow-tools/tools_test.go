@@ -118,7 +118,7 @@ func (l *lab) runAndKill(command string) string {
 	report := func() string { return command + "; so far:\n" + l.run("cat ~/stdout ~/stderr; entropy jobs") }
 	var victim string
 	await.UntilWithin(l.t, 5*time.Minute, report, func() bool {
-		victim, _ = os.Readlink(l.Dir + "/copy/victim") // it may not be there yet
+		victim, _ = os.Readlink(l.Dir + "/copy/victim") // the link may not exist yet
 		return victim != "" || ended()
 	})
 	if victim == "" {

@@ -47,7 +47,7 @@ func WithNkey(tb testing.TB, name string, role bus.Role, commands ...string) Acc
 	return Account{Credential: bus.Credential{Name: name, Role: role, Commands: commands, PublicKey: public}, Seed: string(seed)}
 }
 
-// Cluster is three servers.
+// Cluster is a test cluster of three NATS servers.
 type Cluster struct {
 	CAFile string // PEM file of the servers' CA certificate
 
@@ -137,7 +137,7 @@ func (c *Cluster) Kill(i int) {
 	if n.cmd == nil {
 		return
 	}
-	_ = n.cmd.Process.Kill() // it may have ended
+	_ = n.cmd.Process.Kill() // the process may have exited already
 	_ = n.cmd.Wait()
 	n.cmd = nil
 }

@@ -83,7 +83,8 @@ func (v Value) Validate() error {
 	return v.Secret.Validate()
 }
 
-// Read returns the value, and the secret in it, if any.
+// Read returns the setting's full value. If the value includes a secret, Read also returns that secret on its own, so
+// that the caller can redact it.
 func (v Value) Read() (value, secret string, err error) {
 	if v.Secret == "" {
 		return v.Text, "", nil

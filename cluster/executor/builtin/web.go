@@ -114,7 +114,7 @@ func refusePrivate(_, address string, _ syscall.RawConn) error {
 
 // Response is an HTTP response whose body was read up to a limit.
 type Response struct {
-	Method string // of the request
+	Method string // the request's method
 	Status int
 	Header http.Header
 	Body   []byte
@@ -124,7 +124,7 @@ type Response struct {
 // Do sends a request and reads at most limit bytes of the response. Errors never include the URL, which may be a
 // secret. The error's kind is unavailable if the request cannot have had an effect, and outcome_unknown otherwise.
 func Do(client *http.Client, req *http.Request, limit int64) (*Response, error) {
-	var connected atomic.Bool // for the last request, when there were redirects
+	var connected atomic.Bool // whether a connection was made; after redirects, this applies to the last request
 	req = req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
 		GetConn: func(string) { connected.Store(false) },
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },

@@ -276,7 +276,7 @@ func testServerRestart(t *testing.T, s *suite) {
 	s.end()
 }
 
-// testForbidden gives the executor a credential without its commands.
+// testForbidden runs the executor with a credential that does not permit its commands.
 func testForbidden(t *testing.T, s *suite) {
 	s.begin(Config{Executors: map[string][]string{conforming: {"other"}, "rest": conformingCommands}})
 	ended := make(chan error, 1)

@@ -61,7 +61,7 @@ type Attempt struct {
 	Story    []string // reported event types in arrival order, without duplicates or progress
 	Progress []entropy.ActionReport
 
-	seen    map[string]entropy.ActionVerdict // by report
+	seen    map[string]entropy.ActionVerdict // the verdict that each report received, for answering duplicates
 	issued  time.Time
 	started bool
 }

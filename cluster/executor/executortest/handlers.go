@@ -17,8 +17,7 @@ type Handlers map[string]executor.Handler
 // Handle registers a handler.
 func (h Handlers) Handle(command string, fn executor.Handler, _ ...executor.Option) { h[command] = fn }
 
-// Call carries out a command with JSON arguments as the attempt of an action, and
-// returns the result as it would be reported.
+// Call runs a command's handler with the given JSON arguments, and returns the result as an executor would report it.
 func (h Handlers) Call(ctx context.Context, command, args string, change ...func(*executor.Task)) (map[string]any, error) {
 	fn := h[command]
 	if fn == nil {

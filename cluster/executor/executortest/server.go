@@ -131,7 +131,7 @@ func (s *Server) EnsureCommand(command string) {
 	}
 }
 
-// Waiting returns how many orders of a command wait or are not acknowledged.
+// Waiting returns the number of a command's orders that are queued or not yet acknowledged.
 func (s *Server) Waiting(command string) int {
 	s.tb.Helper()
 	c, err := s.js.Consumer(context.Background(), orders, "exec-"+command)

@@ -10,8 +10,8 @@ import (
 // maxAddresses limits the addresses that are tracked individually. The rest share one bucket.
 const maxAddresses = 4096
 
-// Limit is a token bucket per address. It allows burst failures at once, and then one per refill interval. It is safe
-// for concurrent use.
+// Limit is a token bucket per address. It allows an initial burst of failures, and then one failure per refill
+// interval. It is safe for concurrent use.
 type Limit struct {
 	mu     sync.Mutex
 	burst  int
@@ -33,7 +33,7 @@ func (b *Limit) Take(address string) bool {
 	if _, known := b.full[address]; !known && len(b.full) >= maxAddresses {
 		b.forget(now)
 		if len(b.full) >= maxAddresses {
-			address = "" // the shared bucket of the rest
+			address = "" // addresses beyond the limit share one bucket
 		}
 	}
 	full := b.full[address]

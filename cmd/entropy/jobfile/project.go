@@ -65,7 +65,8 @@ func (s *Source) UnmarshalJSON(b []byte) (err error) {
 	return err
 }
 
-// resolve replaces the name of a job in the file by its ID. That name is the default directory.
+// resolve returns s as a dependency. If s refers to a job in the same file by name, the name is replaced by that job's
+// ID and becomes the default directory for its results.
 func (s Source) resolve(ids map[entropy.JobID]entropy.JobID) entropy.Dependency {
 	if id, own := ids[s.Job]; own {
 		if s.Into == "." {

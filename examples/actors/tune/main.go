@@ -19,7 +19,7 @@ type Score struct {
 	Loss  float64
 }
 
-// The two kinds of job. Both are actors: a trial needs a token to send.
+// The two kinds of job. Both are actors: a trial needs an actor's token to send messages.
 var (
 	Trial = job.Define[float64, float64]("trial", job.Actor())
 	Tune  = job.Define[[]float64, float64]("tune", job.Actor())
@@ -51,7 +51,7 @@ func tune(ctx context.Context, rates []float64) (float64, error) {
 		if low, ok := best[m.Body.Epoch]; !ok || m.Body.Loss < low {
 			best[m.Body.Epoch] = m.Body.Loss
 		} else if m.Body.Loss > 2*low {
-			_, _ = m.From.Cancel(ctx) // it may have ended already
+			_, _ = m.From.Cancel(ctx) // the trial may have ended already
 		}
 	}
 	loss, ok := best[epochs-1]
@@ -63,7 +63,7 @@ func tune(ctx context.Context, rates []float64) (float64, error) {
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// One slot is enough, because tune lends it to the trials.
+	// One slot is enough, because tune gives up its slot while it waits for the trials.
 	err := fabric.Serve(ctx, fabric.WorkerConfig{Slots: 1}, Tune.Handle(tune), Trial.Handle(trial))
 	stop()
 	if err != nil {

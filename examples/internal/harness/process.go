@@ -67,7 +67,7 @@ func Descendants(known []int) ([]Process, error) {
 // readProcess reads a process's stat file. It returns false if the process has exited.
 func readProcess(dir string) (Process, bool) {
 	stat, err := os.ReadFile(filepath.Join(dir, "stat"))
-	end := bytes.LastIndexByte(stat, ')') // the name before it may hold anything
+	end := bytes.LastIndexByte(stat, ')') // the command name may itself contain ')'
 	if err != nil || end < 0 {
 		return Process{}, false
 	}

@@ -58,7 +58,7 @@ func (s *story) addEvent(e *entropy.Event) error {
 	return nil
 }
 
-// current returns the assignment an event names, or the newest.
+// current returns the given assignment ID or, if it is empty, the job's newest one.
 func (s *story) current(named entropy.AssignmentID) entropy.AssignmentID {
 	if named == "" && len(s.assigned) > 0 {
 		return s.assigned[len(s.assigned)-1]

@@ -20,7 +20,8 @@ const (
 	kindSizing  = "sizing"
 )
 
-// limits are the policy's durations, with their defaults.
+// limits holds how long a job may be inactive, or leave a GPU idle, before it gets a notice. The values come from the
+// policy or its defaults.
 type limits struct{ quiet, idleGPU time.Duration }
 
 func limitsOf(p *entropy.Policy) limits {
@@ -69,15 +70,15 @@ func (r *run) idleGPUs(limit time.Duration, now time.Time) string {
 func rounded(d entropy.Duration) time.Duration { return d.D().Round(time.Second) }
 
 const (
-	// leastSized is the shortest run whose use says something about its request.
+	// leastSized is the minimum run time for comparing an attempt's resource usage with its request.
 	leastSized = time.Minute
-	// farBelow and farAbove are the shares of a request beyond which a job gets a hint.
+	// farBelow and farAbove are ratios of usage to request. A job outside this range gets a sizing hint.
 	farBelow = 0.25
 	farAbove = 2
 )
 
-// sizing returns hints for a successful attempt whose use is far from its request. Requests are per
-// host, so the busiest host counts.
+// sizing returns hints for a successful attempt whose resource usage is far from its request. Requests are per host, so
+// the busiest host counts.
 func sizing(t *entropy.Attempt) (all []entropy.JobNotice) {
 	if t.Usage == nil || (t.Usage.Wall-t.Usage.Setup).D() < leastSized {
 		return nil

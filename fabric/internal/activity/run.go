@@ -21,16 +21,16 @@ type run struct {
 
 	series  series
 	notices []entropy.JobNotice
-	queued  []string // the kinds of notices that were passed on
+	queued  []string // the kinds of notices that were already queued for sending
 }
 
-// member is the newest heartbeat about one host of a run.
+// member holds the latest heartbeat data for one host of a running attempt.
 type member struct {
 	at       time.Time
 	phase    entropy.Phase
 	sample   entropy.Sample
 	progress entropy.Progress
-	reports  int64 // as counted by its worker
+	reports  int64 // number of progress reports, as counted by the worker
 	changes  int64 // heartbeats that had a new report
 
 	due     time.Duration // the next heartbeat is on time if it arrives within this interval
@@ -42,8 +42,8 @@ func (r *run) attempt() *entropy.Attempt {
 	return &all[slices.IndexFunc(all, func(t entropy.Attempt) bool { return t.AssignmentID == r.job.Lease.AssignmentID })]
 }
 
-// hear records a heartbeat. Any change of a report is progress: counters start over with each epoch,
-// and a note may hold the only number.
+// hear records a heartbeat. Any change in the progress report counts as progress, because a job may restart its counter
+// in each training epoch, or report its progress only in the note.
 func (r *run) hear(h *entropy.Held, now time.Time) {
 	t := r.attempt()
 	if r.members == nil {
@@ -112,7 +112,7 @@ func (r *run) total(now time.Time) *entropy.Sample {
 			all[rank] = accounting.Summary(&t)
 			all[rank].CPUs, all[rank].Memory, all[rank].GPUs = new(0.0), new(int64(0)), nil
 		} else if len(all[rank].GPUs) == 0 {
-			all[rank].GPUs = accounting.Summary(&t).GPUs // all unknown
+			all[rank].GPUs = accounting.Summary(&t).GPUs // list the assigned GPUs, with unknown usage
 		}
 	}
 	sum := accounting.Sum(all)
@@ -125,7 +125,7 @@ func (r *run) quiet(now time.Time) (shortest *entropy.Duration) {
 	for rank, s := range r.samples(now) {
 		m := &r.members[rank]
 		switch {
-		case r.ended(rank), m.phase == entropy.PhaseReady, m.phase == entropy.PhaseSetup && m.sample.Output == nil: // it has no process
+		case r.ended(rank), m.phase == entropy.PhaseReady, m.phase == entropy.PhaseSetup && m.sample.Output == nil: // the member has no process
 		case s.Quiet == nil:
 			return nil
 		case shortest == nil || *s.Quiet < *shortest:

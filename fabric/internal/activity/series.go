@@ -12,7 +12,8 @@ const (
 	firstStep = 5 * time.Second
 )
 
-// series covers a whole attempt in bounded memory: when it is full, it drops every other point and doubles its step.
+// series holds usage samples for a whole attempt in bounded memory. When it is full, it drops every other point and
+// doubles the sampling interval.
 type series struct {
 	points   []entropy.SamplePoint
 	halvings int

@@ -26,7 +26,7 @@ func (m *member) count(gap time.Duration) {
 	m.due = max(leastDue, min(gap, due)*3/2)
 }
 
-// advance records progress at a time, unless later progress is known.
+// advance records that the attempt made progress at the given time, unless later progress is already recorded.
 func (r *run) advance(at time.Time) {
 	if at.After(r.active) {
 		r.active = at
@@ -36,7 +36,8 @@ func (r *run) advance(at time.Time) {
 	}
 }
 
-// observe returns the evidence for the search for stuck jobs. Only heartbeats add to it, never the clock.
+// observe returns the attempt's data for stuck-job detection. The time without progress grows only when heartbeats
+// arrive, never from the clock alone.
 func (r *run) observe(l limits, now time.Time) peers.Observation {
 	if c := r.job.Checkpoints; len(c) > 0 {
 		r.advance(c[len(c)-1].At)
@@ -49,7 +50,7 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	var stalls []time.Duration
 	for rank, m := range r.members {
 		switch {
-		case r.ended(rank), m.phase == entropy.PhaseSent: // it has no process
+		case r.ended(rank), m.phase == entropy.PhaseSent: // the member has no process
 		case now.Sub(m.at) > m.due:
 			return peers.Observation{Moved: r.active}
 		default:

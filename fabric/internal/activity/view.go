@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
-// Describe returns a job with its activity and progress. The job may be nil, and is not changed.
+// Describe returns j with its activity and progress filled in, without modifying j itself. j may be nil.
 func (w *Watcher) Describe(j *entropy.Job) *entropy.Job {
 	var a entropy.Activity
 	var progress *entropy.Progress
@@ -50,7 +50,7 @@ func (w *Watcher) current(j *entropy.Job) (a entropy.Activity, progress *entropy
 	return a, progress
 }
 
-// Series returns the plot of a running job.
+// Series returns a running job's resource usage over time, for plotting.
 func (w *Watcher) Series(id entropy.JobID) entropy.SampleSeries {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -61,12 +61,12 @@ func (w *Watcher) Series(id entropy.JobID) entropy.SampleSeries {
 	return entropy.SampleSeries{Points: points}
 }
 
-// idleNotices returns the notices other than that of a stuck job, which has an alarm of its own.
+// idleNotices returns the job's notices except the one that it is stuck, which is reported as an alarm instead.
 func (r *run) idleNotices() []entropy.JobNotice {
 	return slices.DeleteFunc(slices.Clone(r.notices), func(n entropy.JobNotice) bool { return n.Kind == kindStuck })
 }
 
-// Notes returns the sentences for a job's explanation.
+// Notes returns sentences about a job's activity, to be added to the job's explanation.
 func (w *Watcher) Notes(id entropy.JobID) (notes []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -28,12 +28,12 @@ type Healer interface {
 type Config struct {
 	Healer Healer
 	Policy func(context.Context) (entropy.Policy, error)
-	// Notify sends a notice to the job's target, unless that was done before.
+	// Notify sends a notice to the job's notification target, unless it was already sent.
 	Notify func(ctx context.Context, j *entropy.Job, n entropy.JobNotice) error
 	Logger *slog.Logger
 }
 
-// Watcher is safe for concurrent use.
+// Watcher tracks the resource usage and progress of running jobs. It is safe for concurrent use.
 type Watcher struct {
 	conf Config
 	now  func() time.Time
@@ -43,7 +43,7 @@ type Watcher struct {
 	unsent []message
 }
 
-// message is a notice on its way to a job's target.
+// message is a notice that is queued for a job's notification target.
 type message struct {
 	job    *entropy.Job
 	notice entropy.JobNotice
@@ -69,7 +69,7 @@ func Open(ctx context.Context, j *journal.Journal) (*Watcher, error) {
 	return w, err
 }
 
-// Connect completes the watcher before it runs.
+// Connect supplies the watcher's dependencies. Call it before [Watcher.Run].
 func (w *Watcher) Connect(conf Config) { w.conf = conf }
 
 func (w *Watcher) follow(batch []entropy.Change) {
@@ -92,7 +92,7 @@ func (w *Watcher) followJob(j *entropy.Job) {
 		r = &run{since: w.now()}
 		w.runs[j.ID] = r
 	}
-	if r.job = j; j.PreemptRequested && r.attempt().Stuck { // the attempt may be gone before the next review
+	if r.job = j; j.PreemptRequested && r.attempt().Stuck { // queue the notice now: the attempt may end before the next review
 		w.queue(r, entropy.JobNotice{Kind: kindStuck, Text: "it will run again; it was " + r.attempt().Message})
 	}
 }
@@ -135,10 +135,10 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// review updates the notices and plots, passes progress on, and reports whether messages wait. It locks for
-// one job at a time, because the journal's commits need the lock too.
+// review updates each running job's notices and usage series, and passes its progress to the healer. It reports whether
+// any messages are waiting to be sent. It locks for one job at a time, because the journal's commits need the lock too.
 func (w *Watcher) review(ctx context.Context) bool {
-	policy, _ := w.conf.Policy(ctx) // it is in memory
+	policy, _ := w.conf.Policy(ctx) // reads memory and cannot fail
 	limits, now := limitsOf(&policy), w.now()
 	w.each(func(r *run) {
 		w.conf.Healer.Observe(r.job.ID, r.job.Lease.AssignmentID, r.observe(limits, now))
@@ -174,7 +174,7 @@ func (w *Watcher) queue(r *run, n entropy.JobNotice) {
 	}
 }
 
-// send requests the waiting messages. After an error, the rest wait for the next call.
+// send passes the queued messages to Config.Notify. After an error, the remaining ones stay queued for the next call.
 func (w *Watcher) send(ctx context.Context) {
 	w.mu.Lock()
 	waiting := w.unsent

@@ -65,7 +65,7 @@ func (e *Engine) Muted(ctx context.Context, entities []string) map[string]bool {
 	return muted
 }
 
-// detectors serves the alarms of the analyzer and of the peer comparison as one.
+// detectors combines the alarms of the analyzer and of the peer comparison in one service.
 type detectors struct {
 	*live.Watcher
 

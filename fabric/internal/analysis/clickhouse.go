@@ -22,7 +22,7 @@ func (e *Engine) openClickHouse(ctx context.Context) (err error) {
 	return err
 }
 
-// confirmedRows holds rows back from ClickHouse until the standby has them.
+// confirmedRows delays sending ledger rows to ClickHouse until the standby has replicated them.
 type confirmedRows struct {
 	ledger.Mirrored
 	barrier func(context.Context) error

@@ -37,7 +37,7 @@ type Config struct {
 	Normalize        ingest.Config
 	ClickHouse       clickhouse.Config // without a URL there is no mirror
 	Keep, KeepCounts time.Duration     // the ledger's retention; 0 means the default, and negative means forever
-	Analyzer         *live.Config      // nil turns it off
+	Analyzer         *live.Config      // nil disables the analyzer
 	RulesFile        string            // "" means the built-in rules
 	NoRules          bool
 	RemediesOptIn    bool // remedies are off unless the policy turns them on
@@ -54,7 +54,7 @@ type Engine struct {
 	ledger     *ledgerdb.Ledger
 	inbox      *ingest.Inbox
 	clickhouse *clickhouse.Ledger // nil if none is configured
-	mirror     *clickhouse.Mirror // likewise
+	mirror     *clickhouse.Mirror // nil if ClickHouse is not configured
 	watch      *live.Watcher      // the analyzer; nil if it is off
 	reflex     *reflex.Reflex     // applies the rules; nil if they are off
 	healer     *healing.Healer
@@ -62,7 +62,7 @@ type Engine struct {
 	healsByDefault bool // false if RemediesOptIn is set or the journal was created before remedies existed
 }
 
-// Open taps the journal and opens the ledger. Call it before anything is appended. It must also
+// Open subscribes to the journal's commits and opens the ledger. Call it before anything is appended. It must also
 // precede the actors' start: converting the ledger may take minutes, and leases would expire.
 func Open(ctx context.Context, conf Config) (e *Engine, err error) {
 	e = &Engine{conf: conf, journal: conf.Journal, log: conf.Logger}

@@ -30,13 +30,13 @@ func (e *Engine) Remedies() string {
 	return entropy.RemediesSuggest
 }
 
-// Brakes returns the brakes for the scheduler.
+// Brakes returns the current brakes, with which the scheduler holds jobs back from failing workers.
 func (e *Engine) Brakes() *brake.Set { return e.healer.Brakes() }
 
 // Resumed lifts the brakes of a worker or GPU that a person has resumed.
 func (e *Engine) Resumed(w entropy.WorkerID, gpu *entropy.Device) { e.healer.Release(w, gpu) }
 
-// maxStuckAlarms bounds the stuck jobs that a status names.
+// maxStuckAlarms limits how many stuck jobs the status lists.
 const maxStuckAlarms = 10
 
 // HealingAlarms returns the open alarms and the remedies in force that the caller may see.
@@ -52,7 +52,7 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 			}); i >= 0 {
 				alarm.Hint = open[i].Advice
 			}
-			if w.State != entropy.WorkerLeft || alarm.Hint != "" { // the lost jobs still matter while it is off for repair
+			if w.State != entropy.WorkerLeft || alarm.Hint != "" { // the lost jobs still matter while the worker is away for repair
 				all = append(all, alarm)
 			}
 		}
@@ -71,7 +71,7 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 	return all
 }
 
-// remedies are the restrictions by the channel of the alarm that they answer.
+// remedies maps an alarm's channel to the kind of worker restriction that remedies it.
 var remedies = map[string]entropy.RestrictionKind{entropy.ChannelFailing: entropy.RestrictQuarantined, entropy.ChannelSlow: entropy.RestrictSlow}
 
 // unremedied returns the open alarms about a worker that have no remedy in force.
@@ -143,7 +143,8 @@ func (e *Engine) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	return x, nil
 }
 
-// doubts returns the open alarms that question a job's success.
+// doubts returns a note for each open alarm that the job's worker finishes jobs suspiciously fast, which casts doubt on
+// the job's success.
 func (e *Engine) doubts(j *entropy.Job) (notes []string) {
 	t := j.LastAttempt()
 	for _, a := range e.healer.Alarms(j.TenantName()) {

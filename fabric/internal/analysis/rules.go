@@ -62,7 +62,7 @@ func (e *Engine) ruleStats() telemetry.RulesStats {
 	return st
 }
 
-// ruleRows is the most rows between two saves of the rules' cursor.
+// ruleRows is the maximum number of ledger rows that the rules process before their cursor is saved.
 const ruleRows = 100
 
 // Rules returns the rule engine, or nil if it is off.

@@ -18,14 +18,14 @@ const StateFile = "brakes.json"
 type stateFile struct {
 	path    string
 	content []byte
-	of      *brake.Set // the brakes when it was last written
+	of      *brake.Set // the brakes at the time that the file was last written
 	failing bool
 }
 
 // Brakes returns the brakes as of the newest commit. It does not block.
 func (h *Healer) Brakes() *brake.Set { return h.brakes.Load() }
 
-// publish makes the monitor's brakes visible. The caller holds h.mu.
+// publish makes the monitor's current brakes available to [Healer.Brakes]. The caller holds h.mu.
 func (h *Healer) publish() { h.brakes.Store(h.monitor.Brakes()) }
 
 // Release lifts the brakes of a worker that a person has resumed, or only those of gpu if that is not nil.

@@ -9,10 +9,10 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 )
 
-// Commands are the remedies. Each refuses to act without an open alarm.
+// Commands lists the action commands that apply remedies. Each refuses to act without an open alarm.
 var Commands = []string{entropy.CommandMarkSlow, entropy.CommandQuarantineForTenant, entropy.CommandRestartStuck}
 
-// Register gives the remedies to an executor.
+// Register registers the handlers of [Commands] with an executor.
 func (h *Healer) Register(to executor.Registry) {
 	const worker, tenant = "worker_id* string", "tenant* string whose jobs raised the alarm"
 	handle := func(command string, fn executor.Handler, args executor.Option) {
@@ -81,7 +81,7 @@ func (h *Healer) restart(ctx context.Context, t *executor.Task) (any, error) {
 	why := h.Stuck(args.Job)
 	result := map[string]any{"job_id": args.Job, "restarted": why != "" && !t.DryRun(), "evidence": why}
 	switch {
-	case why == "": // it has ended or made progress since the alarm
+	case why == "": // the job has ended or made progress since the alarm
 		return result, nil
 	case t.DryRun():
 		result["would"] = "restart"

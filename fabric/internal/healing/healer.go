@@ -1,6 +1,6 @@
-// Package healing runs the peer comparison of package peers in a control plane. It feeds it the
-// journal's commits, records its alarms in the ledger, where the rules find them, and executes
-// the remedies that the rules request.
+// Package healing runs the peer comparison of package peers in a control plane. It passes the journal's commits to the
+// comparison, records the resulting alarms in the ledger, where the rules find them, and executes the remedies that the
+// rules request.
 package healing
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// System is what a [Healer] needs of the actors.
+// System is the part of the actor system that a [Healer] uses.
 type System interface {
 	Restrict(ctx context.Context, w entropy.WorkerID, r entropy.Restriction, isNew bool) error
 	RefundFailure(id entropy.JobID, a entropy.AssignmentID)
@@ -31,15 +31,16 @@ type System interface {
 type Config struct {
 	System System
 	Ledger live.Ledger
-	// Analyzer says what is muted. Nil means that the analyzer is off: no alarm is raised, but
-	// trials go on and durations are learned.
+	// Analyzer reports which alarms are muted. Nil means that the analyzer is off. No alarms are raised then, but
+	// trials of restricted workers continue and job durations are still learned.
 	Analyzer *live.Watcher
-	// Remedies reports whether remedies are on, and with them the brakes.
+	// Remedies reports whether remedies are enabled. The same setting enables the brakes.
 	Remedies func() bool
 	Logger   *slog.Logger
 }
 
-// Healer is safe for concurrent use.
+// Healer detects faulty workers and stuck jobs by comparing them with their peers, and applies remedies. It is safe for
+// concurrent use.
 type Healer struct {
 	conf    Config
 	journal *journal.Journal
@@ -49,10 +50,10 @@ type Healer struct {
 
 	mu      sync.Mutex
 	monitor *peers.Monitor
-	brakes  atomic.Pointer[brake.Set] // the monitor's newest
+	brakes  atomic.Pointer[brake.Set] // the monitor's latest brakes
 	state   stateFile                 // owned by Run
 
-	applied map[string]int // by command, since the start
+	applied map[string]int // remedies applied since startup, by command
 
 	inherited  bool            // jobs were running at the start
 	unrecorded []entropy.Event // owned by Run
@@ -61,7 +62,7 @@ type Healer struct {
 
 const (
 	tickInterval = 500 * time.Millisecond
-	// startGrace is how long after a start no job is called stuck: its result may be on its way.
+	// startGrace is how long after startup no job is reported as stuck, because its worker may still be delivering its result.
 	startGrace = 30 * time.Second
 	// alarmMemory is how far back the ledger is searched for open alarms.
 	alarmMemory   = 90 * 24 * time.Hour
@@ -69,9 +70,9 @@ const (
 	recallBatch   = 20
 )
 
-// Open returns a healer that follows a journal. Call it before anything is appended, and then
-// [Healer.Connect]. Its tap must precede the scheduler's, so that a brake is in place before the
-// slot of a failed job is filled again.
+// Open returns a healer that follows a journal. Call it before anything is appended, and then [Healer.Connect]. The
+// healer must subscribe to the journal before the scheduler does, so that a brake is in place before the slot of a
+// failed job is filled again.
 func Open(ctx context.Context, j *journal.Journal, file string, log *slog.Logger) (*Healer, error) {
 	h := &Healer{journal: j, monitor: peers.New(), wake: make(chan struct{}, 1), ready: make(chan struct{}), applied: make(map[string]int)}
 	h.monitor.RequireHeartbeats()
@@ -96,7 +97,7 @@ func Open(ctx context.Context, j *journal.Journal, file string, log *slog.Logger
 	return h, err
 }
 
-// Connect completes the healer before it runs.
+// Connect supplies the healer's dependencies. Call it before [Healer.Run].
 func (h *Healer) Connect(conf Config) { h.conf = conf }
 
 func (h *Healer) follow(batch []entropy.Change) {
@@ -129,7 +130,7 @@ func (h *Healer) follow(batch []entropy.Change) {
 	}
 }
 
-// Run carries out what the comparison decides, until ctx ends.
+// Run applies the decisions of the peer comparison until ctx ends.
 func (h *Healer) Run(ctx context.Context) {
 	resumed := h.restore(ctx)
 	close(h.ready)
@@ -166,7 +167,8 @@ func (h *Healer) Run(ctx context.Context) {
 	}
 }
 
-// restore takes back the alarms that were open, and returns when the search for stuck jobs may begin.
+// restore reloads from the ledger the alarms that were open before the restart. It returns the time at which stuck-job
+// detection may begin.
 func (h *Healer) restore(ctx context.Context) time.Time {
 	var events []entropy.Event
 	q := entropy.LedgerFilter{Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered}, From: time.Now().Add(-alarmMemory), Limit: entropy.MaxIngest}
@@ -229,7 +231,7 @@ func (h *Healer) Adopt(ctx context.Context, entity, step string) error {
 	return nil
 }
 
-// recall reads the earlier runs that the comparison has asked for.
+// recall loads the earlier job runs that the peer comparison has requested.
 func (h *Healer) recall(ctx context.Context) {
 	h.mu.Lock()
 	wanted := h.monitor.Wanted(recallBatch)
@@ -250,8 +252,8 @@ func (h *Healer) learn(ctx context.Context, w peers.Work) {
 	h.monitor.Learn(w, page.Jobs)
 }
 
-// write records changed restrictions. It keeps those that fail for the next call, because the
-// monitor already goes by them.
+// write stores changes to worker restrictions. A change that fails is retried in the next call, because the monitor
+// already treats it as applied.
 func (h *Healer) write(ctx context.Context, changes []peers.Change) {
 	pending := h.unwritten
 	h.unwritten = nil
@@ -283,7 +285,7 @@ func (h *Healer) change(ctx context.Context, c *peers.Change) error {
 	return nil
 }
 
-// record writes alarms to the ledger. It keeps those that the ledger does not take for the next call.
+// record writes alarms to the ledger. Alarms that cannot be written are retried in the next call.
 func (h *Healer) record(ctx context.Context, events []entropy.Event) {
 	if h.conf.Analyzer == nil {
 		return
@@ -328,8 +330,8 @@ func (h *Healer) Stuck(id entropy.JobID) string {
 	return h.monitor.Stuck(id)
 }
 
-// WithExpected returns a job or array with its expected times, if it has not ended and they are
-// known. With wait, it first reads earlier runs that are not in memory; otherwise a later call has them.
+// WithExpected returns a job or array with its expected times, if it has not ended and they are known. If wait is true,
+// it first loads any earlier runs that are not in memory. Otherwise those runs are available only to a later call.
 func (h *Healer) WithExpected(ctx context.Context, j *entropy.Job, wait bool) *entropy.Job {
 	if j == nil || j.State.Terminal() {
 		return j

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
-// disk is a system whose writes can fail.
+// disk is a fake System whose writes can be made to fail.
 type disk struct {
 	System
 	err       error

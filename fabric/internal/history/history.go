@@ -26,7 +26,7 @@ type Keeper struct {
 	now   func() time.Time
 	began time.Time
 
-	ratesMu     sync.Mutex // held while past is loaded
+	ratesMu     sync.Mutex // held while the field "past" is being loaded
 	ratesLoaded bool
 
 	mu           sync.Mutex
@@ -158,7 +158,7 @@ func (k *Keeper) attempt(before, j *entropy.Job, a *entropy.Attempt) {
 	}
 }
 
-// ended reports whether an attempt was over.
+// ended reports whether j shows the attempt with the given assignment ID as ended.
 func ended(j *entropy.Job, id entropy.AssignmentID) bool {
 	return j != nil && slices.ContainsFunc(j.Attempts, func(a entropy.Attempt) bool {
 		if rank := a.Member(id); rank >= 0 {

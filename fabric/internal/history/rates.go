@@ -18,7 +18,7 @@ type rates struct {
 	at     [slots]int64 // the absolute slot number that each bucket currently holds
 }
 
-// of returns the count of the slot that a time falls into.
+// of returns the counts in the bucket that contains the given time.
 func (r *rates) of(at time.Time) *entropy.Rates {
 	n := at.UnixNano() / int64(slot)
 	i := int(n % int64(slots))

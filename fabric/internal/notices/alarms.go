@@ -22,9 +22,9 @@ const (
 	pollInterval = 15 * time.Second
 	// alarmsPerHour limits the alarms per target and category. One further message reports that the limit was reached.
 	alarmsPerHour = 30
-	// maxAlarmAge keeps imported history from being sent.
+	// maxAlarmAge is the age beyond which an alarm is not sent, so that importing old events causes no notifications.
 	maxAlarmAge = 24 * time.Hour
-	maxAlarm    = 2800 // characters
+	maxAlarm    = 2800 // maximum length of an alarm's text, in characters
 )
 
 func (n *Notifier) wantsAlarms() bool { return len(n.incidents) > 0 }
@@ -44,7 +44,7 @@ func (n *Notifier) placeCursor(ctx context.Context) error {
 	return n.conf.Ledger.SetCursor(ctx, cursor, row)
 }
 
-// followAlarms sends the analyzer's alarms, their ends, remedies and failovers.
+// followAlarms sends notifications when the analyzer's alarms open or end, and about remedies and failovers.
 func (n *Notifier) followAlarms(ctx context.Context) {
 	f := ledger.Follower{Source: n.conf.Ledger, Name: cursor, Logger: n.conf.Logger, Types: described,
 		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
@@ -97,7 +97,7 @@ func (n *Notifier) sendStatus(ctx context.Context, status *entropy.Status, now t
 	return err
 }
 
-// pollAlarms sends the alarms of the status and about lost workers, and the incidents that time has made due.
+// pollAlarms periodically sends the status's alarms, alarms about lost workers, and incident messages that have become due.
 func (n *Notifier) pollAlarms(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -111,7 +111,7 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 		if workers, err := n.conf.Service.Workers(ctx); err == nil {
 			n.trackLosses(ctx, workers, now)
 		}
-		status, _ := n.conf.Service.Status(ctx) // an error leaves it empty until the next round
+		status, _ := n.conf.Service.Status(ctx) // on error, the status is empty until the next round
 		err := errors.Join(n.sendStatus(ctx, &status, now), n.sendIncidents(ctx, now))
 		if err != nil && ctx.Err() == nil {
 			n.conf.Logger.Warn("cannot request the notification of an alarm; retrying", "error", err)
@@ -119,7 +119,8 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 	}
 }
 
-// requestAlarm requests a message for a target, unless it was sent or the target has had too many.
+// requestAlarm requests an action that sends an alarm to a target, unless the alarm was already sent or the target has
+// reached its rate limit.
 func (n *Notifier) requestAlarm(ctx context.Context, target string, a *alarm, now time.Time) error {
 	if n.sent(ctx, target, a.cause) || a.former != "" && n.sent(ctx, target, a.former) {
 		return nil
@@ -149,7 +150,7 @@ func (n *Notifier) requestAlarm(ctx context.Context, target string, a *alarm, no
 	return n.request(ctx, m)
 }
 
-// sent reports whether the alarm with a cause was requested for a target.
+// sent reports whether a notification for the alarm with the given cause was already requested for the target.
 func (n *Notifier) sent(ctx context.Context, target, cause string) bool {
 	return n.requested(ctx, &message{command: CommandAlarm, cause: target + "\x00" + cause})
 }
@@ -167,14 +168,14 @@ func (n *Notifier) sendAlarm(ctx context.Context, t *executor.Task) (any, error)
 		args.Text += n.quoteError(ctx, t, entropy.JobID(job), entropy.WorkerID(fmt.Sprint(args.Fields["worker"])))
 	}
 	if _, known := n.targets[args.To]; !known || strings.TrimSpace(args.Text) == "" {
-		return n.sender.Send(ctx, t, args.To, args.Text, args.Fields) // it chooses the only target, or refuses
+		return n.sender.Send(ctx, t, args.To, args.Text, args.Fields) // Send defaults to the only target, or reports the error
 	}
 	return n.mail.post(ctx, address{target: args.To, alarms: true}, &letter{task: t, summary: args.Text,
 		compose: func(context.Context) (string, map[string]any, error) { return args.Text, args.Fields, nil }})
 }
 
-// quoteError returns lines with the error of a job on a worker, or "". Only the notifier's own
-// requests get them, so that nobody can send another's output to a target.
+// quoteError returns the error output of a job's attempt on the given worker, or "". It does so only for actions that
+// the notifier itself requested, so that a user cannot send another user's output to a target.
 func (n *Notifier) quoteError(ctx context.Context, t *executor.Task, id entropy.JobID, worker entropy.WorkerID) string {
 	if action, err := n.conf.Service.Action(ctx, t.Order.ActionID); err != nil || action.Principal != principal.String() {
 		return ""
@@ -190,7 +191,7 @@ func (n *Notifier) quoteError(ctx context.Context, t *executor.Task, id entropy.
 			continue
 		}
 		text := "\nJob " + oneLine(jobName(j), 100) + ": " + oneLine(builtin.Redact(a.Message, secrets...), maxCause)
-		for _, stream := range []string{"stderr", "stdout"} { // sbatch joins the two
+		for _, stream := range []string{"stderr", "stdout"} { // sbatch merges stderr into stdout
 			chunk, err := n.conf.Service.Log(ctx, entropy.LogQuery{JobID: id, Attempt: a.Number, Stream: stream, Offset: -tailBytes, Limit: tailBytes})
 			if lines := tail(string(chunk.Data), secrets); err == nil && lines != "" {
 				return text + "\n" + oneLine(lines[strings.LastIndexByte(lines, '\n')+1:], maxCause)

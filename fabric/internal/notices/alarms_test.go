@@ -17,12 +17,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
-// outbox keeps the requested messages.
+// outbox is a fake service that records the notifications that are requested.
 type outbox struct {
 	entropy.Service
 	ids  map[entropy.ActionID]bool
 	args []string
-	job  entropy.Job // every job
+	job  entropy.Job // returned for every job ID
 }
 
 func (o *outbox) Action(_ context.Context, id entropy.ActionID) (info entropy.ActionInfo, err error) {
@@ -127,7 +127,7 @@ func TestRewordingAnAlarmSendsNothingNew(t *testing.T) {
 
 func TestAnUpgradeSendsNoAlarmAgain(t *testing.T) {
 	n, o := alarmNotifier()
-	// Release fcf6d0ad derived the action's ID from the day and the line without its amounts.
+	// Release fcf6d0ad derived the action's ID from the day and the alarm's text without its quantities.
 	o.ids[(&message{command: CommandAlarm, cause: "ops\x002026-03-01the bus is  behind the journal; start it"}).id()] = true
 	a := entropy.Alarm{Kind: alarms.SinkBehind, Subject: "bus", Text: "the bus is 3m0s behind the journal", Hint: "start it"}
 	if poll(t, n, noon, a); len(o.args) != 0 {

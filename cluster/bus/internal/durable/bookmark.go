@@ -13,12 +13,12 @@ import (
 // heldUntil is the far-future pause deadline that marks a recreated consumer as held.
 var heldUntil = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// maxLookBack limits the search for a new bookmark among messages that are not events.
+// maxLookBack limits how many messages are scanned backward to find an event that can serve as the bookmark.
 const maxLookBack = 10_000
 
 func (r *record) held() bool { return r.live.PauseUntil != nil && r.live.PauseUntil.Equal(heldUntil) }
 
-// withStartOf returns c with the delivery start and pause settings of other.
+// withStartOf returns c with its delivery start and pause settings copied from the other configuration.
 func withStartOf(c server.ConsumerConfig, other *server.ConsumerConfig) server.ConsumerConfig {
 	c.DeliverPolicy, c.OptStartSeq, c.OptStartTime, c.PauseUntil = other.DeliverPolicy, other.OptStartSeq, other.OptStartTime, other.PauseUntil
 	return c
@@ -36,7 +36,7 @@ func (k *Keeper) recreate(ctx context.Context, stream string, r *record) (*serve
 func (k *Keeper) moveBookmark(ctx context.Context, stream jetstream.Stream, r *record, info *server.ConsumerInfo) error {
 	floor, state := info.AckFloor.Stream, stream.CachedInfo().State
 	if info.NumAckPending == 0 {
-		floor = min(info.Delivered.Stream, state.LastSeq) // this includes what its deliver policy has skipped
+		floor = min(info.Delivered.Stream, state.LastSeq) // includes the messages that the consumer's deliver policy skipped
 	}
 	if r.held() || floor <= r.floor {
 		return nil
@@ -67,7 +67,7 @@ func (k *Keeper) eventAt(ctx context.Context, stream jetstream.Stream, seq uint6
 	return k.cfg.EventID(m), nil
 }
 
-// heldOn returns the keys of a stream's held consumers, by bookmark.
+// heldOn returns the keys of a stream's held (paused) consumers, grouped by bookmark.
 func (k *Keeper) heldOn(stream string) map[string][]string {
 	k.mu.Lock()
 	defer k.mu.Unlock()

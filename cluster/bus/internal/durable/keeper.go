@@ -32,11 +32,11 @@ type Config struct {
 	File      string
 	JetStream jetstream.JetStream
 	Streams   []string // streams whose consumers are preserved
-	// Refilled reports whether a stream has all earlier events again.
+	// Refilled reports whether all earlier events have been republished to a recreated stream.
 	Refilled func(*jetstream.StreamInfo) bool
 	// EventID returns a message's ID if a refill would republish the message, and "" otherwise.
 	EventID func(*jetstream.RawStreamMsg) string
-	// Barrier returns once the standby, if there is one, has the file.
+	// Barrier blocks until the standby, if there is one, has replicated the file.
 	Barrier func(context.Context) error
 	Logger  *slog.Logger
 }
@@ -66,7 +66,8 @@ type record struct {
 // redelivered.
 const saveInterval = time.Second
 
-// Open reads the file. If it is unreadable, the keeper starts with the server's consumers.
+// Open returns a Keeper with the consumers saved in the configured file. If the file is unreadable, the keeper starts
+// with the consumers that exist on the server.
 func Open(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, records: make(map[string]*record)}
 	var stored map[string]record
@@ -77,11 +78,12 @@ func Open(cfg Config) *Keeper {
 	for key, r := range stored {
 		k.records[key] = &r
 	}
-	k.saved, _ = json.Marshal(k.records) // it was just decoded
+	k.saved, _ = json.Marshal(k.records) // cannot fail: the records were just decoded from JSON
 	return k
 }
 
-// Recover recreates the consumers of new streams, and adds those that the file lacks.
+// Recover recreates the consumers that were lost with their streams, and records the server's consumers that are not in
+// the file yet.
 func (k *Keeper) Recover(ctx context.Context) error {
 	keys := k.keys()
 	for _, name := range k.cfg.Streams {

@@ -20,7 +20,7 @@ func (k *Keeper) Create(ctx context.Context, key, place string, q server.CreateC
 		r := k.records[key]
 		if r != nil && sameStart(&q.Config, &r.Config) {
 			q.Config = withStartOf(q.Config, &r.live)
-		} else if r != nil && sameStart(&q.Config, &r.live) { // the server would not notice the change
+		} else if r != nil && sameStart(&q.Config, &r.live) { // the client changed the start settings, but the server would see no change
 			q.Config = withStartOf(q.Config, &r.Config)
 		}
 		reply, err := k.request(ctx, "CREATE."+place, q)

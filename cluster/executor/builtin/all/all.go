@@ -33,7 +33,7 @@ type Config struct {
 	Jobs *jobs.Config `json:"-"`
 }
 
-const maxDocument = 1 << 20 // bytes
+const maxDocument = 1 << 20 // maximum size of the settings, in bytes
 
 // Read parses settings from JSON. It rejects unknown fields, because a misspelled restriction would otherwise be
 // silently ignored.

@@ -29,7 +29,7 @@ import (
 
 // Config sets where approval requests are sent and who may respond.
 type Config struct {
-	Ask []string `json:"ask"` // targets of notify
+	Ask []string `json:"ask"` // the notification targets that receive approval requests
 	// URL is the control plane's address as seen by webhook receivers. Each request contains callback links under it,
 	// with a key for that action. It may be empty if no target is a webhook.
 	URL string `json:"url"`
@@ -61,7 +61,7 @@ type Asker struct {
 	asked   map[string]bool // requests already sent for the current batch of events, by action and target
 }
 
-// New returns an Asker. key signs the callback links sent to webhooks. named returns a requester's display name.
+// New returns an Asker. key signs the callback links sent to webhooks. The "named" function returns a requester's display name.
 func New(conf Config, targets notify.Config, service Service, key []byte, named func(principal string) string, logger *slog.Logger) (*Asker, error) {
 	if err := conf.Validate(targets); err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 	buttons := []any{button(entropy.ActionApprove, "Approve", "primary"), button(entropy.ActionReject, "Reject", "danger")}
 	switch shown := details(&x.Spec); {
 	case len(shown) > maxSection:
-		// Nobody should approve what they cannot see.
+		// Omit the Approve button, because the approver cannot see the arguments here.
 		all = append(all, section(
 			fmt.Sprintf("The arguments are too long to show here. Read them with `entropy actions show %[1]s`, then run `entropy actions approve %[1]s`.", x.ID)))
 		buttons = buttons[1:]
@@ -48,20 +48,20 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 // maxSection is Slack's limit for the text of a section, in characters.
 const maxSection = 3000
 
-// details returns the arguments of an action and its compensation, as code blocks.
+// details formats an action's arguments and its on-failure action as Slack code blocks.
 func details(spec *entropy.ActionSpec) (shown string) {
 	if len(spec.Args) > 0 {
 		shown = "```" + literal(string(spec.Args)) + "```"
 	}
 	if spec.OnFailure != nil {
-		text, _ := json.Marshal(spec.OnFailure) // it was decoded from JSON
+		text, _ := json.Marshal(spec.OnFailure) // cannot fail: the value was decoded from JSON
 		shown += "\nIf it fails:\n```" + literal(string(text)) + "```"
 	}
 	return shown
 }
 
-// literal escapes a requester's text for Slack. Slack has no escape for a backtick, which would
-// end a code block, so it is written as in JSON.
+// literal escapes a requester's text for Slack. Slack has no escape for a backtick, which would end a code block, so a
+// backtick is written as a JSON escape sequence.
 func literal(s string) string {
 	return notify.Escape(strings.NewReplacer("`", `\u0060`, "\n", `\n`).Replace(s))
 }

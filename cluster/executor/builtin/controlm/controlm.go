@@ -137,7 +137,7 @@ func (a *api) job(verb string, done func(*status, int) bool) executor.Handler {
 		if err := a.call(ctx, http.MethodGet, place+"/status", nil, &now); err != nil {
 			return nil, err
 		}
-		if now.Server == "" { // older versions leave it out; the order's ID begins with it
+		if now.Server == "" { // older Control-M versions omit the server, but the job ID starts with it
 			now.Server, _, _ = strings.Cut(args.JobID, ":")
 		}
 		if err := a.allowed(now.Server, now.Folder); err != nil {

@@ -171,7 +171,7 @@ func TestOpenOrder(t *testing.T) {
 		fake   fake
 		change func(*executor.Task)
 		orders int
-		want   string // the jobs, or the failure
+		want   string // the ordered job IDs, or the kind of failure
 	}{
 		"504, heard":                {fake: fake{fail: &answer{504, "<html>"}, ordered: "act-1"}, orders: 1, want: "[workbench:0001p]"},
 		"502, not heard":            {fake: fake{fail: &answer{502, ""}, ordered: "act-12"}, orders: 1, want: "outcome_unknown"},

@@ -21,7 +21,7 @@ import (
 
 const (
 	variable    = "ENTROPY_ACTION_ID" // the variable that tags ordered jobs with the action's ID
-	maxSearches = 6                   // searches, Poll apart, for the jobs of an unanswered order, which may still be in progress
+	maxSearches = 6                   // how many times to search, once per Poll interval, for the jobs of an order that got no response
 	maxJobs     = 1000                // most jobs searched in a folder; the API's limit for one listing
 	endedOK     = "Ended OK"
 	endedBad    = "Ended Not OK"
@@ -38,10 +38,10 @@ type order struct {
 	Ignore bool              `json:"ignore_criteria"`
 	Date   string            `json:"order_date"`
 	Vars   map[string]string `json:"variables"`
-	Wait   bool              `json:"wait"` // until the jobs have ended
+	Wait   bool              `json:"wait"` // wait until the jobs have ended
 }
 
-// run orders a folder, or jobs of it, once per action.
+// run asks Control-M to order (start) a folder or some of its jobs, once per action.
 func (a *api) run(ctx context.Context, t *executor.Task) (any, error) {
 	var o order
 	if err := t.Args(&o); err != nil {
@@ -182,7 +182,7 @@ type progress struct {
 	ended   int
 	failed  []string
 	blocked int  // jobs waiting for a condition, which a successful job usually sets
-	moving  bool // some job runs, or waits for something else
+	moving  bool // some job is running, or waits for something other than a condition
 }
 
 func progressOf(jobs []status) (p progress) {

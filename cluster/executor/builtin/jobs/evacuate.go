@@ -54,7 +54,7 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 // maxReported bounds the jobs in the action's result.
 const maxReported = 100
 
-// workerOf returns the worker that an action is about: the named one, or else its entity.
+// workerOf returns the worker that an action targets: the one given in its arguments, or else the request's entity.
 func workerOf(t *executor.Task, named entropy.WorkerID) (entropy.WorkerID, error) {
 	if named != "" {
 		return named, nil

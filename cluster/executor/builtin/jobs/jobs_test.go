@@ -22,7 +22,7 @@ type fake struct {
 	end          entropy.State // the final state of a canceled job
 	waits        int           // number of Wait calls before the job ends
 	calls        []string
-	done         map[string]entropy.JobID // by operation or key
+	done         map[string]entropy.JobID // keyed by operation ID or idempotency key
 }
 
 func (f *fake) called(ctx context.Context, what string, op entropy.Operation) {

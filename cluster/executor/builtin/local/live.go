@@ -40,7 +40,7 @@ func (d *redactingWriter) Write(p []byte) (int, error) {
 
 // pass redacts and forwards the first n buffered bytes.
 func (d *redactingWriter) pass(n int) {
-	_, _ = io.WriteString(d.to, builtin.Redact(string(d.line[:n]), d.secrets...)) // it never fails
+	_, _ = io.WriteString(d.to, builtin.Redact(string(d.line[:n]), d.secrets...)) // this writer never fails
 	d.line = append(d.line[:0], d.line[n:]...)
 }
 
@@ -53,8 +53,8 @@ func (d *redactingWriter) flush() {
 	}
 }
 
-// newRedactor returns the writer for one stream. Each line of a secret counts as a secret too,
-// because a program may print them one by one.
+// newRedactor returns a writer that redacts secrets from one output stream. Each line of a secret counts as a secret
+// too, because a program may print them one by one.
 func newRedactor(to io.Writer, secrets []string) *redactingWriter {
 	lines := strings.FieldsFunc(strings.Join(secrets, "\n"), func(r rune) bool { return r == '\n' || r == '\r' })
 	lines = slices.DeleteFunc(lines, func(line string) bool { return slices.Contains(secrets, line) })

@@ -44,8 +44,8 @@ type Command struct {
 	Args map[string]string `json:"args"`
 	// Dir is the working directory, absolute; "" means /.
 	Dir string `json:"dir"`
-	// Env is the environment, beside PATH, ENTROPY_ACTION_ID and ENTROPY_ATTEMPT_ID.
-	// A value may hold a secret.
+	// Env holds the program's environment variables, in addition to PATH, ENTROPY_ACTION_ID and ENTROPY_ATTEMPT_ID. A
+	// value may hold a secret.
 	Env map[string]builtin.Value `json:"env"`
 	// Pass lists the variables of the executor's own environment that the program inherits.
 	Pass    []string         `json:"pass"`
@@ -295,7 +295,7 @@ func lastLine(s string) string {
 	return s[:min(len(s), 300)]
 }
 
-// tail keeps the end of what is written to it.
+// tail is a writer that keeps only the last bytes written to it.
 type tail struct {
 	mu  sync.Mutex
 	max int

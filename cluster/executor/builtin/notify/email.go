@@ -64,7 +64,7 @@ func (t *Target) Reaches(recipient string) bool {
 		})
 }
 
-// email sends the text over SMTP. Its errors name neither the server nor the password.
+// email sends the text over SMTP. Its errors reveal neither the server nor the password.
 func (n *notifier) email(ctx context.Context, t *executor.Task, target *Target, a *args) (map[string]any, error) {
 	password := ""
 	if target.Password != "" {

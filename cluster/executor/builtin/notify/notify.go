@@ -59,7 +59,7 @@ type Target struct {
 	Password builtin.Secret `json:"password"`
 
 	Tenants []string `json:"tenants"` // tenants that may use the target; empty means all
-	Alarms  bool     `json:"alarms"`  // send it the alarms of those tenants, or all alarms if Tenants is empty
+	Alarms  bool     `json:"alarms"`  // the target receives the alarms of Tenants, or all alarms if Tenants is empty
 }
 
 type args struct {
@@ -68,7 +68,7 @@ type args struct {
 	Blocks json.RawMessage `json:"blocks"`   // Slack and SlackWebhook only
 	Thread string          `json:"thread"`   // Slack only: ts of the message to reply to
 	Fields map[string]any  `json:"fields"`   // Webhook only: sent along with the text
-	Suppl  string          `json:"supplier"` // an alias of to
+	Suppl  string          `json:"supplier"` // an alias of the "to" argument
 
 	recipient string // Email only: a single recipient that overrides Target.To
 }

@@ -35,7 +35,7 @@ type session struct {
 }
 
 func (s *session) deliver(ctx context.Context, message *gomail.Msg) error {
-	transport := s.client.Transport.(*http.Transport) // reuse its address restrictions and trusted certificates
+	transport := s.client.Transport.(*http.Transport) // reuse the HTTP client's address restrictions and trusted certificates
 	s.step = "the connection"
 	conn, err := transport.DialContext(ctx, "tcp", s.target.Server)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *session) deliver(ctx context.Context, message *gomail.Msg) error {
 	if err != nil {
 		return err
 	}
-	name, _ := os.Hostname() // on failure, greeting uses the IP address
+	name, _ := os.Hostname() // on failure, EHLO uses the IP address instead
 	s.step = "EHLO"
 	if err := c.Hello(greeting(name, conn.LocalAddr().(*net.TCPAddr).IP)); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (s *session) submit(c *smtp.Client, message *gomail.Msg) error {
 			return err
 		}
 	}
-	if len(rejected) == len(s.target.To) { // many servers report a bad sender or client only here
+	if len(rejected) == len(s.target.To) { // many servers report a bad sender or client only by rejecting every recipient
 		return first
 	}
 	s.step = "DATA"

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 )
 
-// S3 reports a copy that fails midway with 200 OK and an error as the body, and answers a HEAD
-// alike for a missing key and a missing bucket. Neither is a success.
+// S3 reports a copy that fails midway with 200 OK and an error as the body, and gives the same response to a HEAD
+// request for a missing key and a missing bucket. Neither is a success.
 func TestMisleadingAnswers(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := strings.TrimSuffix(r.URL.Path, "/"); {

@@ -251,7 +251,7 @@ func (s *store) copy(ctx context.Context, t *executor.Task, c *minio.Client) (an
 	if from.Size <= maxCopy {
 		info, err = c.CopyObject(ctx, to, source)
 	} else {
-		info, err = c.ComposeObject(ctx, to, source) // in parts
+		info, err = c.ComposeObject(ctx, to, source) // multipart copy
 	}
 	if err != nil {
 		return nil, failure("copy "+args.From.String(), err)
@@ -259,7 +259,8 @@ func (s *store) copy(ctx context.Context, t *executor.Task, c *minio.Client) (an
 	return map[string]any{"bucket": args.To.Bucket, "key": args.To.Key, "size": from.Size, "etag": info.ETag}, nil
 }
 
-// presence reports whether an object exists. With require, a missing or undersized object is a retryable failure.
+// presence reports whether an object exists. If the "require" argument is set, a missing or undersized object is a
+// retryable failure.
 func (s *store) presence(ctx context.Context, t *executor.Task, c *minio.Client) (any, error) {
 	var args struct {
 		object

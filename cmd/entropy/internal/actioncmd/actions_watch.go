@@ -75,7 +75,7 @@ func watchAction(ctx context.Context, a *cli.App, service cli.Client, id entropy
 	}
 }
 
-// showProgress prints an executor's progress report and the action's output after byte offset seen.
+// showProgress prints an executor's progress report and the action's output from the given byte offset on.
 func showProgress(a *cli.App, w *entropy.ActionProgress, seen int64) error {
 	if a.Global.Output != cli.OutputText {
 		return nil

@@ -39,7 +39,7 @@ func readCalendar(a *cli.App, file, zone string) (c *calendar.Calendar, err erro
 func analyzerZone(ctx context.Context, a *cli.App) string {
 	service, err := a.Connect()
 	if err != nil {
-		return "" // the next call reports it
+		return "" // the next attempt to connect reports the error
 	}
 	st, err := service.Entropy(ctx, false)
 	if err != nil || st.Zone == "UTC" || st.Zone == "Local" {
@@ -48,8 +48,8 @@ func analyzerZone(ctx context.Context, a *cli.App) string {
 	return st.Zone
 }
 
-// muteCalendar creates mutes for a calendar's events, copying the entity and step from like. It replaces the mutes
-// that were created from earlier versions of those events.
+// muteCalendar creates mutes for a calendar's events, copying the entity and step from the given template mute. It
+// replaces the mutes that were created from earlier versions of those events.
 func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entropy.EntropyMute) error {
 	if zone == "" {
 		zone = analyzerZone(ctx, a)

@@ -24,7 +24,7 @@ func (b *boltFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&b.database, "graph-database", "", "database `NAME` (default: the user's home database)")
 }
 
-// write replaces the graph in the database with g, timestamped at.
+// write replaces the graph in the database with g, and stamps it with the given time.
 func (b *boltFlags) write(ctx context.Context, a *cli.App, g *graph.Graph, at time.Time) error {
 	c := graphdb.Config{URL: b.url, Database: b.database, Note: func(s string) { a.Notef("%s", cli.Printable(s)) }}
 	if b.credentials != "" {

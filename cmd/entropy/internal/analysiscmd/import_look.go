@@ -138,7 +138,7 @@ func (f *field) add(v any, record int) {
 	case nil:
 		return
 	default:
-		b, _ := json.Marshal(v) // it was decoded from JSON
+		b, _ := json.Marshal(v) // cannot fail: the value was decoded from JSON
 		s = string(b)
 	}
 	if s == "" {

@@ -19,13 +19,13 @@ type pipe struct {
 	ctx    context.Context
 	flush  func() error
 	chunks chan []byte
-	end    error // why chunks was closed
+	end    error // the error or EOF that closed the chunks channel
 
 	rest  []byte
 	err   error
-	due   <-chan time.Time // set while something read has not been flushed
+	due   <-chan time.Time // flush timer; set while data has been read but not flushed
 	first time.Time        // when the first bytes arrived
-	drain <-chan time.Time // set once ctx has ended
+	drain <-chan time.Time // timer that ends reading; set once ctx is done
 }
 
 // isPipe reports whether a read of in may wait for a writer.

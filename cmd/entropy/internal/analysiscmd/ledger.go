@@ -187,7 +187,7 @@ func deadReplayCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// eachLetter calls f with the IDs of args, or of every dead letter.
+// eachLetter calls f with each ID in args or, if the "all" argument is set, with the ID of every dead letter.
 func eachLetter(ctx context.Context, in entropy.IngestService, args []string, all bool, f func(id int64) error) error {
 	for _, s := range args {
 		id, err := letterID(s)

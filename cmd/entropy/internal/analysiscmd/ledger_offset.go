@@ -52,7 +52,7 @@ func ledgerOffsetCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// resume sets the offset from the partition's newest record. It reads the ledger backward.
+// resume sets p.Offset from the partition's newest record in the ledger, which it reads backward.
 func (p *kafkaPosition) resume(ctx context.Context, in entropy.IngestService) error {
 	first, last, err := ledgerRows(ctx, in)
 	for end := last; err == nil && end >= first && end > 0 && p.Offset == nil; end -= min(end, entropy.MaxIngest) {
@@ -61,7 +61,7 @@ func (p *kafkaPosition) resume(ctx context.Context, in entropy.IngestService) er
 	return err
 }
 
-// search sets the offset if a row in (after, end] is a record of the partition.
+// search looks for a record of the partition in the ledger rows (after, end], and sets p.Offset if it finds one.
 func (p *kafkaPosition) search(ctx context.Context, in entropy.IngestService, after, end uint64) error {
 	for after < end {
 		page, err := in.Ledger(ctx, entropy.LedgerFilter{After: after, Limit: int(end - after)})

@@ -105,8 +105,8 @@ func (l *preview) guessMeasuresByName(m *measures) {
 // isColumn reports whether a flag or a guess names a column.
 func isColumn(column string) bool { return column != "" && column != noColumn }
 
-// guessRest looks for a duration or a value among the unassigned columns. It warns about any leftover column that
-// could reveal a fault. Roles that the user set, which are in given, are kept.
+// guessRest looks for a duration or a value among the unassigned columns. It warns about any leftover column that could
+// reveal a fault. It keeps the roles that the user set, which the last argument holds.
 func (l *preview) guessRest(c *columns, given columns) {
 	cases := l.used("case")
 	changes := func(f *field) bool { return f.Use == "" && f.filled > 0 && f.Values > 1 && f.varies(cases) == 1 }
@@ -148,8 +148,8 @@ func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bo
 	}
 }
 
-// span uses the difference between the time column and second as the duration, if one of them is nearly always
-// earlier. The earlier one becomes the time column, unless a flag chose the columns.
+// span uses the difference between the time column and a second time field as the duration, if one of them is nearly
+// always earlier. The earlier one becomes the time column, unless a flag chose the columns.
 func (l *preview) span(c *columns, second *field, given columns) {
 	first := l.used("time")
 	if first == nil || first.Name != c.time {
@@ -178,7 +178,7 @@ func (l *preview) span(c *columns, second *field, given columns) {
 	}
 }
 
-// unused names the columns that are not analyzed.
+// unused returns the names of the columns that are not analyzed.
 func (l *preview) unused() (names []string) {
 	for i := range l.Fields {
 		if f := &l.Fields[i]; f.Use == "" && f.filled > 0 {
@@ -188,7 +188,7 @@ func (l *preview) unused() (names []string) {
 	return names
 }
 
-// durationAttr returns the attribute that the duration becomes, and its unit.
+// durationAttr returns the name of the event attribute that receives the duration column, and the duration's unit.
 func (m measures) durationAttr() (attr, unit string) {
 	switch {
 	case m.duration == "latency_ms":
@@ -234,7 +234,7 @@ func (m measures) addTo(r *ingest.Rule) {
 	}
 }
 
-// words describes each measure that is set.
+// words returns a short description of each outcome, duration or value column that is set.
 func (m measures) words() (parts []string) {
 	if isColumn(m.outcome) {
 		parts = append(parts, "outcome = "+m.outcome)
@@ -250,7 +250,7 @@ func (m measures) words() (parts []string) {
 	return parts
 }
 
-// byUse returns the columns by the names of their flags.
+// byUse maps the name of each column flag to the column that is chosen for it.
 func (c columns) byUse() map[string]string {
 	return map[string]string{"time": c.time, "step": c.step, "case": c.caseID, "entity": c.entity, "outcome": c.outcome, "duration": c.duration, "value": c.value}
 }

@@ -221,7 +221,7 @@ func (f *fileFlags) envelopes(a *cli.App, file string, read func(io.Reader) erro
 	return read(&lines)
 }
 
-// mapped reports whether the records of a file need a mapping to become envelopes.
+// mapped reports whether import rules are needed to convert a file's records to event envelopes.
 func (f *fileFlags) mapped(a *cli.App, file string) bool {
 	if f.options.rules != "" || f.options.columns != (columns{}) {
 		return true

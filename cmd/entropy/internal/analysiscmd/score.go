@@ -227,7 +227,7 @@ type namedRates struct {
 	rates score.Rates
 }
 
-// drawRates prints a table of rates, followed by the alternating names and values in more.
+// drawRates prints a table of rates, followed by the remaining arguments, which are alternating names and values.
 func drawRates(a *cli.App, rows []namedRates, more ...string) error {
 	t := new(cli.Table)
 	t.Row("", "PRECISION", "RECALL", "F1", "TRUE", "FALSE", "MISSED")

@@ -85,7 +85,7 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// drawFound prints anomalies, up to the given limit. It groups those with a common cause, unless the parameter each is true.
+// drawFound prints anomalies, up to the given limit. It groups those with a common cause, unless the "each" argument is true.
 func drawFound(a *cli.App, all []entropy.Deviation, most int, each bool) error {
 	var groups []entropy.DeviationGroup
 	if each {
@@ -218,7 +218,7 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 // printNoAnomalies prints that no anomalies were found, and how many events were analyzed.
 func printNoAnomalies(ctx context.Context, a *cli.App, service entropy.EntropyService) error {
 	st, err := service.Entropy(ctx, false)
-	if entropy.ErrorCode(err) == entropy.CodeForbidden { // the totals cover all tenants
+	if entropy.ErrorCode(err) == entropy.CodeForbidden { // the totals cover all tenants, so this user may not read them
 		return a.Printf("no anomalies in your jobs\n")
 	}
 	if err != nil {

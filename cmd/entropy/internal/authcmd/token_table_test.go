@@ -6,7 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves S-2: every column has its value, and a producer that is not limited is marked.
+// proves S-2: each row of the token table has a value in every column, and a producer token without a limit on commands
+// is marked as such.
 func TestTokenTable(t *testing.T) {
 	all := tokenTable([]entropy.TokenInfo{{ID: "a", Role: entropy.RoleJoin, MaxUses: 3}, {ID: "b", Role: entropy.RoleProducer, Name: "old"},
 		{ID: "c", Role: entropy.RoleProducer, Limited: true}, {ID: "d", Role: entropy.RoleProducer, Limited: true, Commands: []string{"x", "y"}}})

@@ -44,7 +44,8 @@ func (a *App) defaultData(c *cobra.Command, find func(*connect.Finder) (string, 
 	return c
 }
 
-// WithServiceAdvice replaces the advice to start a control plane by hand, on a host that has a service.
+// WithServiceAdvice replaces the hint of a connection error if this host runs the control plane as a service. The
+// default hint advises starting a control plane manually.
 func (a *App) WithServiceAdvice(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" || entropy.ErrorCode(err) != entropy.CodeUnavailable {
 		return err

@@ -20,7 +20,7 @@ const (
 	ExitNotFound    = 3
 	ExitNotAllowed  = 4
 	ExitConflict    = 5
-	ExitUnreachable = 6 // or the outcome is unknown
+	ExitUnreachable = 6 // the control plane is unreachable, or the outcome is unknown
 	ExitJobFailed   = 7
 	ExitTimedOut    = 8
 )

@@ -169,7 +169,7 @@ func ReadTime(text string, to *time.Time) error {
 	return nil
 }
 
-// ReadPast is [ReadTime] for a flag that also takes a duration before now.
+// ReadPast is like [ReadTime], but also accepts a duration, which it subtracts from the current time.
 func ReadPast(flag, text string, now time.Time, to *time.Time) error {
 	if text == "" {
 		return nil

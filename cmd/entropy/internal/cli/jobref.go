@@ -15,7 +15,7 @@ import (
 var (
 	// generatedID matches a full generated job ID, optionally followed by an array index.
 	generatedID = lazyregexp.New(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
-	// jobNumber matches 17, #17, 17.3 and Slurm's 17_3. Leading zeros belong to shortened IDs.
+	// jobNumber matches 17, #17, 17.3 and Slurm's 17_3. It does not match a leading zero, which indicates a shortened ID.
 	jobNumber = lazyregexp.New(`^#?([1-9][0-9]{0,18})(?:[._](0|[1-9][0-9]*))?$`)
 	// namedMember matches sweep.3, member 3 of the array named sweep.
 	namedMember = lazyregexp.New(`^(.+)(\.[0-9]+)$`)
@@ -33,8 +33,8 @@ func JobRef(j *entropy.Job) string {
 	return strconv.FormatUint(j.Number, 10)
 }
 
-// ExactJobRef is [JobRef] for a suggested command that changes the job. If the number is
-// also another job's ID, it returns the number in the quoted form '#17'.
+// ExactJobRef is like [JobRef], but for use in a suggested command that changes the job. If the number is also another
+// job's ID, it returns the number in the quoted form '#17'.
 func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 	ref := JobRef(j)
 	if ref == string(j.ID) {
@@ -131,7 +131,7 @@ func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int
 	return err
 }
 
-// jobByNumber returns the job that ref names as a number, or "".
+// jobByNumber interprets ref as a job number and returns that job's ID, or "" if there is no such job.
 func jobByNumber(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
 	m := jobNumber().FindStringSubmatch(ref)
 	if m == nil {
@@ -212,8 +212,8 @@ func (a *App) ambiguousName(ctx context.Context, s Client, name string, ids []en
 		WithHint("use a job number or ID; to list them: entropy jobs --name %s", ShellWords([]string{name}))
 }
 
-// ResolveJobs is [App.ResolveJob] for many jobs, and retries during an outage. The
-// result has one ID for each ref. IDs that users chose are checked in batches.
+// ResolveJobs is like [App.ResolveJob] for many jobs, and retries during an outage. The result has one ID for each ref.
+// IDs that users chose are checked in batches.
 func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entropy.JobID, error) {
 	known := existingIDs(ctx, s, refs)
 	p := a.NewPatience(SendPatience)
@@ -249,7 +249,7 @@ func existingIDs(ctx context.Context, s Client, refs []string) map[string]entrop
 		if len(batch) < smallestBatch {
 			continue
 		}
-		if _, err := s.Wait(ctx, batch, 0); err != nil { // it fails if a job is missing
+		if _, err := s.Wait(ctx, batch, 0); err != nil { // Wait fails if any of the jobs does not exist
 			continue
 		}
 		for _, id := range batch {

@@ -13,7 +13,7 @@ import (
 // maxRefs bounds the jobs that one command takes.
 const maxRefs = 100_000
 
-// RefsHelp ends the help of commands that take jobs.
+// RefsHelp is the text appended to the help of commands that take jobs as arguments.
 const RefsHelp = `
 
 JOB is a job ID, a job number (17, or 17.3 for member 3 of array 17) or a unique job name.`
@@ -31,7 +31,7 @@ func ConnectJob(ctx context.Context, a *App, ref string) (Client, entropy.JobID,
 	return service, ids[0], nil
 }
 
-// FindJob returns the job that ref names. Unlike [ConnectJob], it fails at once if the control plane is unreachable.
+// FindJob returns the job that ref identifies. Unlike [ConnectJob], it fails at once if the control plane is unreachable.
 func FindJob(ctx context.Context, a *App, service Client, ref string) (*entropy.Job, error) {
 	id, err := a.ResolveJob(ctx, service, ref)
 	if err != nil {
@@ -40,8 +40,8 @@ func FindJob(ctx context.Context, a *App, service Client, ref string) (*entropy.
 	return service.Job(ctx, id)
 }
 
-// ConnectJobs connects and returns the distinct jobs that args name, in order. All are
-// resolved before the caller acts on any. It does not connect if args name no job.
+// ConnectJobs connects to the control plane and resolves the job references in args to distinct IDs, in order. All are
+// resolved before the caller acts on any. It does not connect if args contain no reference.
 func ConnectJobs(ctx context.Context, a *App, args []string) (Client, []entropy.JobID, error) {
 	refs, err := readRefs(a, args)
 	if err != nil || len(refs) == 0 {

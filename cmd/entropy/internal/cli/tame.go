@@ -41,7 +41,7 @@ func (t *tame) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// step writes the first character or escape sequence of in and returns its length, or 0 if it is incomplete.
+// step writes the first character or escape sequence of the input and returns its length, or 0 if it is incomplete.
 func (t *tame) step(out *bytes.Buffer, in []byte) int {
 	switch c := in[0]; {
 	case c == '\n' || c == '\t' || c == '\r':

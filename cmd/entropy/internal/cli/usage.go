@@ -140,7 +140,8 @@ func suggestCommand(c *cobra.Command, word string) *cobra.Command {
 	return Subcommand(c, closest(word, names))
 }
 
-// synonym returns the subcommand of c that is called word, here or in another tool, or nil.
+// synonym returns the subcommand of c that has the given name, either in Entropy or in another tool. It returns nil if
+// there is none.
 func synonym(c *cobra.Command, word string) *cobra.Command {
 	for _, sub := range c.Commands() {
 		if slices.Contains(sub.SuggestFor, word) {
@@ -196,7 +197,7 @@ func suggestFlag(c *cobra.Command, name string) string {
 	return ""
 }
 
-// closest returns the name that word is a typo or an abbreviation of, or "".
+// closest returns the name for which the given word is a likely typo or abbreviation, or "" if there is none.
 func closest(word string, names []string) string {
 	// Two swapped letters are the commonest typo, but count as two edits below.
 	for i := 1; i < len(word); i++ {

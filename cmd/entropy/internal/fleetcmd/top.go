@@ -305,7 +305,7 @@ func (t *top) change(k string, j *entropy.Job) {
 
 func orName(j *entropy.Job) string { return cmp.Or(cli.Printable(j.Spec.Name), string(j.ID)) }
 
-// runningArrays returns the first few arrays that have running members among jobs, and an expected end.
+// runningArrays returns the first few arrays that have both an estimated end time and a running member among the given jobs.
 func runningArrays(ctx context.Context, service cli.Client, jobs []*entropy.Job) (arrays []*entropy.Job) {
 	const most = 3
 	var asked []entropy.JobID

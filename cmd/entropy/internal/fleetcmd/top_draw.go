@@ -107,7 +107,7 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 		if j.Progress != nil {
 			why = j.Progress.String() + "; " + why
 		}
-		if j.State == entropy.Running { // other jobs need the room for their reason
+		if j.State == entropy.Running { // only running jobs show usage; the others need the space for their reason
 			if j.Activity != nil && len(j.Activity.Notices) > 0 {
 				why, color = j.Activity.Notices[0].Text, yellow
 			}

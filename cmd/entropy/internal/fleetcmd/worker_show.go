@@ -72,7 +72,7 @@ func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
 func drawWorker(a *cli.App, w *workerDetail) error {
 	now := a.Now()
 	info := w.WorkerInfo
-	info.Running = max(info.Running, min(len(w.Jobs), info.Slots)) // the count can lag behind the jobs, and granted ones may wait for a slot
+	info.Running = max(info.Running, min(len(w.Jobs), info.Slots)) // the count can lag behind the job list, and assigned jobs may be waiting for a slot
 	if err := workerFacts(&info, now).Write(a.Stdout); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func drawWorker(a *cli.App, w *workerDetail) error {
 		a.Printf("\n")
 		return t.Write(a.Stdout)
 	}
-	if w.Running > 0 { // they belong to other tenants, or have just finished
+	if w.Running > 0 { // the running jobs belong to other tenants, or have just finished
 		return a.Printf("\nNo running jobs that you can see.\n")
 	}
 	return a.Printf("\nNo running jobs.\n")
@@ -105,7 +105,7 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 		}
 	}
 	state := w.Worker
-	state.Reason = "" // it has a row of its own, where it is not shortened
+	state.Reason = "" // the reason gets its own row, where it is not truncated
 	add("Name", string(w.ID))
 	add("State", WorkerState(&state))
 	add("Reason", w.Reason)

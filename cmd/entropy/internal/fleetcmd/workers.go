@@ -37,7 +37,7 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 		}
 		var status entropy.Status // only the status includes the kind of each alarm
 		if slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return len(w.Alarms) > 0 }) {
-			status, _ = service.Status(ctx) // without it, the list only lacks some notes
+			status, _ = service.Status(ctx) // on failure, the list only lacks some notes
 		}
 		now := a.Now()
 		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, alarms.Of(&status), now) })
@@ -98,7 +98,7 @@ func WorkerState(w *entropy.Worker) string {
 	return s
 }
 
-// alarmWords names the alarms of a worker without their evidence, as in ",failing for tenant lab".
+// alarmWords summarizes a worker's alarms without their evidence, as in ",failing for tenant lab".
 func alarmWords(w entropy.WorkerID, open []entropy.Alarm) (words string) {
 	for _, a := range open {
 		if tenant, ok := strings.CutPrefix(a.Subject, string(w)+"/"); ok && (entropy.IsPeerChannel(a.Kind) || a.Kind == alarms.Braked || a.Kind == alarms.Hanging) {

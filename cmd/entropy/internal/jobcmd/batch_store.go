@@ -29,7 +29,7 @@ func (s batchStore) Jobs(ctx context.Context, d entropy.Dependency) ([]*entropy.
 	return s.current(ctx, j)
 }
 
-// current returns a job or the members of an array, with their retries in place of retried members.
+// current returns j or, if j is an array, its members. A member that was retried is replaced by its retry.
 func (s batchStore) current(ctx context.Context, j *entropy.Job) (jobs []*entropy.Job, err error) {
 	if j.Array == nil {
 		j, err = followMember(ctx, s.service, j)
@@ -38,7 +38,7 @@ func (s batchStore) current(ctx context.Context, j *entropy.Job) (jobs []*entrop
 		jobs, err = followMembers(ctx, s.service, j, jobs)
 	}
 	for i := 0; i < len(jobs) && err == nil; i++ {
-		if m := jobs[i]; m.State != entropy.Succeeded && m.Attempt > 0 { // a listing has only one attempt
+		if m := jobs[i]; m.State != entropy.Succeeded && m.Attempt > 0 { // a job listing includes only the last attempt
 			jobs[i], err = s.service.Job(ctx, m.ID)
 		}
 	}
@@ -107,7 +107,7 @@ func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 
 // noteDirectory reports the conflicts and losses in the shipped directory of a job that has ended.
 func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
-	if !shipped.Is(&j.Spec) || w.quiet && w.original || j.FilesDeletedAt != nil { // sbatch --wait reports them when it fetches
+	if !shipped.Is(&j.Spec) || w.quiet && w.original || j.FilesDeletedAt != nil { // sbatch --wait reports conflicts when it fetches the files
 		return
 	}
 	w.bar.clear()
@@ -133,7 +133,7 @@ func mayConflict(jobs []*entropy.Job) bool {
 			if sum, seen := sums[file.Name]; seen && (sum != file.SHA256 || !shipped.IsCache(file.Name)) || j.Spec.Nodes != nil {
 				return true
 			}
-			if file.Replaces != "" || len(j.Spec.After) > 0 { // another member may have deleted it
+			if file.Replaces != "" || len(j.Spec.After) > 0 { // another member may have deleted this file
 				return true
 			}
 			sums[file.Name] = file.SHA256

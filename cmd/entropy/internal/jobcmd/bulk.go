@@ -63,8 +63,8 @@ func appendNumbers(numbers []uint64, list string) ([]uint64, error) {
 	return numbers, nil
 }
 
-// changeCommand configures c to change jobs. It passes jobs given as arguments to named, and applies r to jobs
-// selected by flags.
+// changeCommand configures c to change jobs. It passes jobs given as arguments to the "named" callback, and applies r
+// to jobs selected by flags.
 func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
 	var f selectFlags
 	f.register(c)
@@ -100,8 +100,8 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 	})
 }
 
-// bulk sends a bulk request page by page, or only counts the matches if do is false. It retries each page during an
-// outage, which the operation ID makes safe. The first error sets the exit code.
+// bulk sends a bulk request page by page, or only counts the matches if the "do" argument is false. It retries each
+// page during an outage, which the operation ID makes safe. The first error sets the exit code.
 func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) error {
 	service, err := a.Connect()
 	if err != nil {

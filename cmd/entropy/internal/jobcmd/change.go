@@ -101,8 +101,8 @@ func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *sub
 	return bulk(ctx, a, r, true)
 }
 
-// warnOfRerun warns if a job's earlier retry has succeeded or is unfinished, or if it is an array member that has
-// succeeded, which a retry does not replace.
+// warnOfRerun warns if an earlier retry of the job has succeeded or is still unfinished. It also warns if the job is an
+// array member that succeeded, because a retry does not replace such a member.
 func warnOfRerun(ctx context.Context, a *cli.App, service cli.Client, index *reruns.Index, id entropy.JobID) {
 	switch j, err := service.Job(ctx, id); {
 	case err != nil || j.Array != nil: // the retry reports the error, and skips an array's retried members
@@ -119,8 +119,8 @@ func warnOfRerun(ctx context.Context, a *cli.App, service cli.Client, index *rer
 
 type changer func(cli.Client, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
 
-// changeJobs calls do for each job in args. Each job gets its own operation ID, which makes retries idempotent. A
-// rejected job does not stop the others, and the first error sets the exit code.
+// changeJobs calls the do function for each job in args. Each job gets its own operation ID, which makes retries
+// idempotent. A rejected job does not stop the others, and the first error sets the exit code.
 func changeJobs(ctx context.Context, a *cli.App, args []string, reason string, do changer, say func(*entropy.Job) string) error {
 	service, ids, err := cli.ConnectJobs(ctx, a, args)
 	if err != nil {

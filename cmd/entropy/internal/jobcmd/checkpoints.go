@@ -37,7 +37,7 @@ func checkpointsCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "checkpoints", Short: "List and download the checkpoints of jobs"}, ls, get)
 }
 
-// checkpointed returns the job that ref names, which must not be an array.
+// checkpointed looks up the job for a checkpoint command. It fails if ref identifies an array.
 func checkpointed(ctx context.Context, a *cli.App, ref string) (cli.Client, *entropy.Job, error) {
 	service, err := a.Connect()
 	if err != nil {

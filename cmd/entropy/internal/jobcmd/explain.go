@@ -38,7 +38,8 @@ func explainCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// explain explains a job, or else an action of that ID. If array is not nil, the job stands for that array.
+// explain prints the explanation of a job's state or, if no job has that ID, of an action's state. If array is not nil,
+// the job is a member that was chosen to represent that array.
 func explain(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, array *entropy.Job) error {
 	x, err := service.Explain(ctx, id)
 	if err == nil {

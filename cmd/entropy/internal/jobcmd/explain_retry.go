@@ -16,8 +16,8 @@ import (
 // maxTraced bounds the dependencies that explain looks up for one job.
 const maxTraced = 200
 
-// improveFixes rewrites the commands that an explanation proposes. A retry waits for the current runs
-// of its dependencies, so it would fail at once if one of those did not succeed. If array is not nil, the job stands for it.
+// improveFixes rewrites the commands that an explanation proposes. A retry waits for the current runs of its dependencies, so
+// it would fail at once if one of those did not succeed. If array is not nil, the job is a member that represents that array.
 func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entropy.Explanation, array *entropy.Job) {
 	if !slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Fix != "" }) {
 		return
@@ -28,7 +28,7 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 	}
 	t := &tracer{service: service, runs: reruns.NewIndex(service), seen: map[entropy.JobID]bool{}}
 	t.ref = func(j *entropy.Job) string { return cli.ExactJobRef(ctx, service, j) }
-	if a.Global.Output != cli.OutputText { // programs get IDs, which the API accepts too
+	if a.Global.Output != cli.OutputText { // machine-readable output keeps the IDs, which the API also accepts
 		t.ref = func(j *entropy.Job) string { return string(j.ID) }
 	}
 	subject := j
@@ -70,9 +70,9 @@ func (t *tracer) improveRetry(ctx context.Context, c *entropy.Hurdle, j, subject
 	return notes
 }
 
-// lostDirectory reports whether a batch job failed because its directory ended with another job's
-// attempt, or its dependencies' files are gone.
-// A retry would need the same directory. Only the worker's message tells these failures apart.
+// lostDirectory reports whether a batch job failed because its working directory was deleted when another job's attempt
+// ended, or because its dependencies' files are gone. A retry would need the same directory. Only the worker's message
+// tells these failures apart.
 func lostDirectory(j *entropy.Job) bool {
 	if shipped.Is(&j.Spec) {
 		return j.Reason == entropy.ReasonArtifact && j.ExitCode == nil && j.Signal == "" // it could not get its dependencies' files
@@ -101,7 +101,8 @@ type tracer struct {
 	running []string // the roots that are arrays and have not finished
 }
 
-// current returns what stands for a job or array after its retries. If the lookup fails, that is the job itself.
+// current returns the retry that supersedes an unsuccessful job or array. It returns j if there is no retry or the
+// lookup fails.
 func (t *tracer) current(ctx context.Context, j *entropy.Job) *entropy.Job {
 	if !reruns.Unsuccessful(j) {
 		return j

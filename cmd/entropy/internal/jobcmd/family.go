@@ -54,7 +54,7 @@ func drawChildren(ctx context.Context, a *cli.App, service cli.Client, j *entrop
 	return a.Printf("and more: entropy jobs --parent %s\n", cli.JobRef(j))
 }
 
-// resolveFamily replaces the references in a filter by IDs. Either may be "".
+// resolveFamily resolves the parent and ancestor references to job IDs and stores them in f. It skips an empty reference.
 func resolveFamily(ctx context.Context, a *cli.App, service cli.Client, f *entropy.JobFilter, parent, ancestor string) error {
 	for ref, id := range map[*string]*entropy.JobID{&parent: &f.Parent, &ancestor: &f.Ancestor} {
 		if *ref == "" {
@@ -78,7 +78,7 @@ func existingJob(ctx context.Context, a *cli.App, service cli.Client, ref string
 	return id, err
 }
 
-// connectTree connects, and returns the existing job that --tree names.
+// connectTree connects to the control plane, and resolves the value of --tree to the ID of an existing job.
 func connectTree(ctx context.Context, a *cli.App, ref string) (entropy.JobID, error) {
 	service, id, err := cli.ConnectJob(ctx, a, ref)
 	if err == nil {
@@ -87,8 +87,7 @@ func connectTree(ctx context.Context, a *cli.App, ref string) (entropy.JobID, er
 	return id, err
 }
 
-// treeTable lists jobs below their parents, the oldest first. A job whose parent is not among
-// them is indented by its depth all the same.
+// treeTable lists jobs below their parents, the oldest first. A job is indented by its depth even if its parent is not listed.
 func treeTable(jobs []*entropy.Job, now time.Time) *cli.Table {
 	jobs = slices.Clone(jobs)
 	slices.Reverse(jobs)

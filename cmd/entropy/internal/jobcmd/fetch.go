@@ -34,7 +34,7 @@ type fetcher struct {
 	copying   []byte       // reused copy buffer
 	flushing  sync.WaitGroup
 	unflushed []draft             // small files that wait for the next flush
-	written   chan *arrival       // in the order of their arrival
+	written   chan *arrival       // downloaded files, in order of arrival
 	parents   map[string]*os.Root // created directories; the first maxOpenParents stay open
 	fresh     *entropy.Artifact   // a file that cannot be resumed
 }
@@ -251,7 +251,7 @@ func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 		return nil
 	}
 	d.done = w.done
-	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch/2 { // two batches are open at a time
+	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch/2 { // half the limit, because two batches are open at a time
 		f.startFlush()
 	}
 	return nil

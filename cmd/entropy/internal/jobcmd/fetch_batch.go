@@ -166,10 +166,10 @@ func makeDirsAndLinks(dir string, entries []shipped.Entry) error {
 	for _, e := range entries {
 		name := filepath.FromSlash(e.Path)
 		if e.Kind == tree.Dir {
-			_ = root.Remove(name) // the file or link that it replaces, if any
+			_ = root.Remove(name) // remove any file or link that this entry replaces
 			err = cmp.Or(err, root.MkdirAll(name, 0o755))
 		} else {
-			_ = root.Remove(name) // likewise
+			_ = root.Remove(name) // remove any file or link that this entry replaces
 			err = cmp.Or(err, root.MkdirAll(filepath.Dir(name), 0o755), root.Symlink(filepath.FromSlash(e.Target), name))
 		}
 	}
@@ -180,7 +180,7 @@ func staysInside(link *shipped.Entry) bool {
 	return !path.IsAbs(link.Target) && filepath.IsLocal(path.Join(path.Dir(link.Path), link.Target))
 }
 
-// downloads groups files by the job that has them. A file that goes to two paths is in two groups.
+// downloads groups files by the job that stores them. A file with two destination paths appears in two groups.
 func downloads(files []shipped.Entry) (all []jobFiles) {
 	slices.SortStableFunc(files, func(a, b shipped.Entry) int {
 		return cmp.Or(cmp.Compare(a.Source.Job, b.Source.Job), cmp.Compare(a.Source.Index, b.Source.Index))
@@ -213,7 +213,7 @@ func restoreTimes(dir string, files []shipped.Entry) error {
 	defer root.Close()
 	for _, e := range files {
 		if (e.Kind == tree.File || e.Kind == tree.Dir) && e.Modified != 0 {
-			_ = root.Chtimes(filepath.FromSlash(e.Path), time.Time{}, time.Unix(0, e.Modified)) // some file systems refuse
+			_ = root.Chtimes(filepath.FromSlash(e.Path), time.Time{}, time.Unix(0, e.Modified)) // some file systems do not allow setting times
 		}
 	}
 	return nil

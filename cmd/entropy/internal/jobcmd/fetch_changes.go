@@ -26,7 +26,7 @@ type fetchRecord struct {
 	id        string             // inode and creation time of the directory now at dir
 	followed  map[string]string  // maps a mark to that of its last fetched descendant
 	entries   map[string]fetched // by mark
-	local     map[string]string  // cache for version, by path
+	local     map[string]string  // cached results of the version method, by path
 }
 
 // fetched is one line of a fetchRecord.
@@ -34,14 +34,14 @@ type fetched struct {
 	Mark string `json:"mark"`
 	Path string `json:"path"`
 	Left string `json:"left"`           // the local version after the fetch; if Gone, the local modification time
-	Gone bool   `json:"gone,omitempty"` // the job deleted it
+	Gone bool   `json:"gone,omitempty"` // the job deleted the file
 	Copy bool   `json:"copy,omitempty"` // an extra copy in member-N or shipped.AsideDir
 
 	Dir     string   `json:"dir"` // see fetchRecord.id
 	Follows []string `json:"follows,omitempty"`
 }
 
-// readFetchRecord returns the record of a directory. With an error, the record is empty.
+// readFetchRecord loads the record of what was fetched into dir. On error, it also returns an empty record.
 func readFetchRecord(dir string) (*fetchRecord, error) {
 	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
 	cache, err := os.UserCacheDir()
@@ -124,7 +124,8 @@ func (r *fetchRecord) changed(ctx context.Context, f fetched) bool {
 	return r.version(ctx, f.Path) != f.Left
 }
 
-// undone reports whether any of the marked writes were fetched, and the user has since changed or deleted all of those.
+// undone reports whether the user has changed or deleted every fetched entry that has one of the given marks. It
+// returns false if none of those entries was fetched.
 func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool) {
 	for _, mark := range marks {
 		if f, ok := r.entries[mark]; ok && f.Dir == r.id {
@@ -147,7 +148,7 @@ func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) b
 
 // FetchedCopies returns the paths of the extra copies that fetches have made in dir, if they are unchanged.
 func FetchedCopies(ctx context.Context, dir string) map[string]bool {
-	record, _ := readFetchRecord(dir) // a fetch warns if it cannot use the record
+	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
 	paths := map[string]bool{}
 	for _, f := range record.entries {
 		if f.Copy && !record.changed(ctx, f) {
@@ -159,7 +160,7 @@ func FetchedCopies(ctx context.Context, dir string) map[string]bool {
 
 // ChangedSinceFetch returns the sorted marks of the entries that were fetched to dir and then changed or deleted.
 func ChangedSinceFetch(ctx context.Context, dir string) (marks []string) {
-	record, _ := readFetchRecord(dir) // a fetch warns if it cannot use the record
+	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
 	for mark, f := range record.entries {
 		if record.changed(ctx, f) {
 			marks = append(marks, mark)

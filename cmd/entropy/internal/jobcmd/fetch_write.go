@@ -91,8 +91,8 @@ func (f *fetcher) publish(d draft, err error) error {
 	return nil
 }
 
-// write writes a file under a temporary name, verifies its size and hash, and renames it into place. If kept names a
-// partial download, content is appended to it.
+// write writes a file under a temporary name, verifies its size and hash, and renames it into place. If the "kept"
+// argument is the path of a partial download, content is appended to it.
 func (f *fetcher) write(name string, file *entropy.Artifact, content io.Reader, kept string) error {
 	d, err := f.writeDraft(name, file, content, kept)
 	if err != nil {

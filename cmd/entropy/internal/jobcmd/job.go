@@ -33,7 +33,7 @@ func jobCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// ShowJob prints the job that ref names, as entropy job does.
+// ShowJob prints the job that ref identifies, as entropy job does.
 func ShowJob(ctx context.Context, a *cli.App, ref string) error { return showJob(ctx, a, ref, false) }
 
 func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
@@ -154,7 +154,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Submitted", atWords(&j.CreatedAt, now))
 	add("Not before", atWords(j.Spec.NotBefore, now))
 	add("Started", atWords(j.StartedAt, now))
-	if j.State == entropy.Lost { // unless its worker reconnects first
+	if j.State == entropy.Lost { // a lost job is reassigned at RetryAt, unless its worker reconnects first
 		add("Reassigned", atWords(j.RetryAt, now))
 	} else {
 		add("Next attempt", atWords(j.RetryAt, now))
@@ -167,7 +167,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	return facts
 }
 
-// checkpointOf says what a next attempt would resume from.
+// checkpointOf describes the checkpoint from which the job's next attempt would resume.
 func checkpointOf(j *entropy.Job, now time.Time) string {
 	from := j.ResumeFrom()
 	if len(from) == 0 {
@@ -236,7 +236,8 @@ func attemptTable(attempts []entropy.Attempt) *cli.Table {
 	return t
 }
 
-// workersOf names the worker of an attempt, or the first of several and how many more there are.
+// workersOf returns the name of an attempt's worker. For a multi-node attempt, it returns the first name and the number
+// of other workers.
 func workersOf(at *entropy.Attempt) string {
 	if n := len(at.Members); n > 1 {
 		return fmt.Sprintf("%s +%d", at.WorkerID, n-1)
@@ -322,7 +323,7 @@ func gpuRequest(s *entropy.JobSpec) string {
 	return strings.TrimSpace(s.GPU + " with " + human.Size(int64(s.GPUMemory/entropy.Unit)))
 }
 
-// gpuShares names the GPUs that a job has or had.
+// gpuShares describes the GPUs that are or were assigned to a job.
 func gpuShares(j *entropy.Job) string {
 	t := j.Summary().LastAttempt()
 	if t == nil {

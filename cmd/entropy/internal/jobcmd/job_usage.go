@@ -21,7 +21,8 @@ func noticesOf(j *entropy.Job) []entropy.JobNotice {
 	return j.Activity.Notices
 }
 
-// usageFacts adds what the newest attempt that started uses or has used, beside its request.
+// usageFacts calls add with the resource usage of the job's most recently started attempt, alongside the amounts that
+// the job requested.
 func usageFacts(j *entropy.Job, add func(label, value string)) {
 	var t *entropy.Attempt
 	for i := range j.Attempts {
@@ -118,7 +119,8 @@ func CurrentUse(j *entropy.Job) (cpu, memory, gpu string) {
 	return short(percentOrUnknown(s.CPUs)), short(sizeOrUnknown(s.Memory)), gpu
 }
 
-// ranFor returns a remark if an attempt ran for clearly more or less than its recorded time, as after an outage.
+// ranFor returns a remark with an attempt's actual run time if that differs clearly from the time between its recorded
+// start and end, as it can after an outage. Otherwise it returns "".
 func ranFor(t *entropy.Attempt) string {
 	if t == nil || t.StartedAt == nil || t.EndedAt == nil {
 		return ""

@@ -80,7 +80,7 @@ func psCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// parse checks the flags and completes the filter, except for the array.
+// parse validates the flags and fills in f.filter, except for its Array field.
 func (f *jobsFlags) parse(a *cli.App) (err error) {
 	switch {
 	case f.filter.Limit < 1 || f.filter.Limit > entropy.MaxBatch:

@@ -164,7 +164,8 @@ func (l *logReader) readToEnd(ctx context.Context, q entropy.LogQuery) (entropy.
 	}
 }
 
-// follow prints the log until the attempt ends. If later is set, it continues with later attempts until the job ends.
+// follow prints the log until the attempt ends. If the "later" argument is set, it continues with later attempts until
+// the job ends.
 func (l *logReader) follow(ctx context.Context, q entropy.LogQuery, later bool) error {
 	for {
 		next, chunk, err := l.next(ctx, q)

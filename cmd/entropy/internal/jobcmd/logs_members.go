@@ -18,8 +18,8 @@ func (e severalLogs) Error() string {
 	return fmt.Sprintf("attempt %d has %d logs", e.attempt, e.members)
 }
 
-// printMembers prints the logs of all members of an attempt, prefixing each line with the rank. If later is set, it
-// continues with later attempts.
+// printMembers prints the logs of all members of an attempt, prefixing each line with the rank. If the "later" argument
+// is set, it continues with later attempts.
 func (l *logReader) printMembers(ctx context.Context, q entropy.LogQuery, of severalLogs, follow, later bool) error {
 	for {
 		q.Attempt = of.attempt

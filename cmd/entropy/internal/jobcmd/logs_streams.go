@@ -106,7 +106,7 @@ func (p *logPrinter) array(ctx context.Context, array *entropy.Job) error {
 // member prints the logs of one member of an array.
 func (p *logPrinter) member(ctx context.Context, m *entropy.Job, prefix string) error {
 	if m.Attempt < max(p.flags.attempt, 1) && (!p.flags.follow || p.flags.attempt > 0) {
-		return nil // it has no such attempt yet
+		return nil // this member has not reached the requested attempt yet
 	}
 	if m.FilesDeletedAt != nil {
 		p.a.Notef("the output of job %s was deleted", m.ID)

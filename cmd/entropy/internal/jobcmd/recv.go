@@ -116,7 +116,7 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 	return err
 }
 
-// readPositions copies the attempt's read positions into q. If chosen is set, it keeps the user's q.After.
+// readPositions copies the attempt's read positions into q. If the "chosen" argument is set, it keeps the user's q.After.
 func readPositions(a *cli.App, q *entropy.MailQuery, chosen bool) (err error) {
 	if !chosen {
 		q.After, err = position(a, receivedCounter)
@@ -127,7 +127,7 @@ func readPositions(a *cli.App, q *entropy.MailQuery, chosen bool) (err error) {
 	return err
 }
 
-// endOfWait returns why an empty page ends the wait, or nil.
+// endOfWait returns the error with which to stop waiting after an empty page of mail, or nil to keep waiting.
 func endOfWait(q *entropy.MailQuery, page *entropy.MailPage) error {
 	switch {
 	case page.TimedOut:

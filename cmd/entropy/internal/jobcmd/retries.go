@@ -145,7 +145,7 @@ func noteLeftovers(a *cli.App, dir string, all []jobFiles) {
 		for _, f := range l.files {
 			own[f.Name] = true
 		}
-		_ = fs.WalkDir(os.DirFS(folder), ".", func(name string, d fs.DirEntry, err error) error { // it need not exist
+		_ = fs.WalkDir(os.DirFS(folder), ".", func(name string, d fs.DirEntry, err error) error { // the directory may not exist
 			if err == nil && !d.IsDir() && !own[name] {
 				extra = append(extra, filepath.Join(folder, name))
 			}

@@ -55,7 +55,7 @@ func runCommand(a *cli.App) *cobra.Command {
 		Annotations: map[string]string{cli.FailsWith: fmt.Sprint(exitFabric)},
 	}
 	s := c.Flags()
-	s.SetInterspersed(false) // flags after the command's name are the command's own
+	s.SetInterspersed(false) // flags after the job's command are passed to that command
 	f.Register(s)
 	s.BoolVar(&tty, "pty", false, "allocate a pseudo-terminal, for an interactive shell or editor")
 	return a.Command(c, func(ctx context.Context, args []string) error {

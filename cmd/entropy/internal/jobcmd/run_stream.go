@@ -106,7 +106,7 @@ func (r *runner) attach(ctx context.Context) (*entropy.Job, error) {
 }
 
 // serve relays one attempt's streams until they close, reconnecting as needed. The attempt's number must be greater
-// than last.
+// than the "last" argument.
 func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 	p := r.a.NewPatience(runRetryTimeout)
 	for {
@@ -218,7 +218,7 @@ func (r *runner) await(ctx context.Context) (*entropy.Job, error) {
 	}
 }
 
-// outlet wraps stdout and calls gone on a broken pipe, as when the output is piped to head(1).
+// outlet wraps stdout and calls its "gone" callback on a broken pipe, as when the output is piped to head(1).
 type outlet struct {
 	io.Writer
 	gone func()

@@ -56,7 +56,7 @@ func submitCommand(a *cli.App) *cobra.Command {
 		Example: submitExample,
 	}
 	s := c.Flags()
-	s.SetInterspersed(false) // flags after the command's name are the command's own
+	s.SetInterspersed(false) // flags after the job's command are passed to that command
 	f.Register(s)
 	s.StringVarP(&file, "file", "f", "", "read jobs from the YAML job `FILE` (- for standard input) instead of ARGV")
 	s.BoolVar(&wait.on, "wait", false, "wait for the job to finish; exit with 7 if it did not succeed")

@@ -192,7 +192,7 @@ func (w *waiter) report(ctx context.Context, j *entropy.Job) error {
 	if err := w.end(withRetries(j)); err != nil {
 		return err
 	}
-	if len(w.bad) == 1 && w.bad[0].ID == j.ID { // only for the job that the final message names
+	if len(w.bad) == 1 && w.bad[0].ID == j.ID { // only for the first failed job, which the final message mentions
 		w.bar.clear()
 		w.noteRetried(ctx, j)
 	}
@@ -242,8 +242,8 @@ func EndOf(j *entropy.Job) string {
 	return fmt.Sprintf("%s: %s", s, j.Reason)
 }
 
-// withCause appends the worker's explanation, such as an exec error, to end. The usual argument is the worker's
-// default message, which is omitted.
+// withCause appends the worker's explanation, such as an exec error, to a description of how the job ended. It omits an
+// explanation that equals the "usual" argument, the worker's default message.
 func withCause(j *entropy.Job, end, usual string) string {
 	if cause := causeOf(j, usual); cause != "" {
 		return end + ": " + cause

@@ -119,7 +119,7 @@ func typed(kind, value string) any {
 	return value
 }
 
-// maxNames bounds the names of traces that are remembered.
+// maxNames limits how many trace names are remembered.
 const maxNames = 1 << 20
 
 // caseID returns the case ID of the current trace. Merged logs may repeat a trace name, so its second occurrence

@@ -21,7 +21,7 @@ policies can change.
 
 Whoever changes the job becomes its owner: its jobs then run as that user.`
 
-// timing are the flags of update that do not describe the job.
+// timing lists the flags of "schedule update" that apply to the schedule rather than to its job.
 var timing = []string{"cron", "zone", "catch-up", "catch-up-max", "overlap"}
 
 func updateCommand(a *cli.App) *cobra.Command {
@@ -59,7 +59,7 @@ func updateCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// changeJob sets the job of change to the schedule's current job, changed by the flags and argv.
+// changeJob applies the flags and argv to the schedule's current job, and stores the result in the given schedule update.
 func changeJob(ctx context.Context, a *cli.App, job *submit.Template, change *entropy.ScheduleSpec, argv []string) error {
 	old, err := schedule(ctx, a, change.Name, 0)
 	if err != nil {

@@ -73,7 +73,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep,
 			Init: initialize, Repair: repair, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
 		p.Clear()
-		if err != nil || a.Env(adviceVariable) != "" { // root may succeed where the service would not
+		if err != nil || a.Env(adviceVariable) != "" { // a backup as root may succeed where the service's own would fail
 			warnOfRootFiles(a, data, to)
 		}
 		for _, warning := range r.Warnings {

@@ -32,7 +32,7 @@ func warnOfRootFiles(a *cli.App, data, location string) {
 
 // backupPaths returns a location's directory or, if it also holds other files, only the entries of the backups.
 func backupPaths(location string) (paths []string) {
-	entries, _ := os.ReadDir(location) // an S3 location has none
+	entries, _ := os.ReadDir(location) // an S3 location yields no entries
 	for _, e := range entries {
 		if slices.Contains([]string{"format", "list", "blob", "lock", "restored"}, e.Name()) {
 			paths = append(paths, filepath.Join(location, e.Name()))

@@ -41,7 +41,7 @@ func (f *busFlags) read() error {
 		if name == "" || f.URL == "" || f.Off {
 			continue
 		}
-		if _, err := smallfile.Read(name); err != nil { // the NATS client reads it without a limit
+		if _, err := smallfile.Read(name); err != nil { // check the size, because the NATS client reads the file without a limit
 			return entropy.Errorf(entropy.CodeInvalid, "cannot read the NATS credentials: %v", err)
 		}
 	}
@@ -66,7 +66,7 @@ func avoidTakenBusPort(ctx context.Context, conf *fabric.ControlConfig, port str
 	}
 	api, err := net.ResolveTCPAddr("tcp", conf.Listen)
 	if err != nil {
-		return // the control plane reports it
+		return // the control plane reports the error
 	}
 	host := "0.0.0.0"
 	if api.IP != nil {

@@ -161,7 +161,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 	return errors.Join(errs...)
 }
 
-// awaitFinishedJobs waits until no job is queued or running, and returns the jobs that finished after since.
+// awaitFinishedJobs waits until no job is queued or running, and returns the jobs that finished after the given time.
 func awaitFinishedJobs(ctx context.Context, a *cli.App, service cli.Client, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
 	limit := a.Now().Add(patience)
 	for {

@@ -17,7 +17,7 @@ import (
 // because a clone may keep them and the original may change them.
 type machineIdentity struct {
 	Addresses []string `json:"addresses"` // the hardware addresses of all interfaces
-	Permanent []string `json:"permanent"` // those that a reboot cannot change
+	Permanent []string `json:"permanent"` // the hardware addresses that a reboot cannot change
 	Directory string   `json:"directory"` // an inode number and creation time, which change when files are copied
 }
 
@@ -40,12 +40,14 @@ func identifyMachine(dir string) (id machineIdentity) {
 	return id
 }
 
-// hasVendorPrefix excludes locally administered addresses other than QEMU's: some firmware generates one at each boot.
+// hasVendorPrefix reports whether a MAC address was assigned by a vendor or by QEMU. Other locally administered
+// addresses do not count, because some firmware generates a new one at each boot.
 func hasVendorPrefix(address net.HardwareAddr) bool {
 	return address[0]&2 == 0 || strings.HasPrefix(address.String(), "52:54:00:")
 }
 
-// differsFrom reports whether there is evidence of two machines. Missing values are no evidence.
+// differsFrom reports whether two identities evidently belong to different machines. A missing value does not count as
+// a difference.
 func (id machineIdentity) differsFrom(other machineIdentity) bool {
 	copied := id.Directory != "" && other.Directory != "" && id.Directory != other.Directory
 	return allReplaced(id.Permanent, other.Permanent) || copied && allReplaced(id.Addresses, other.Addresses)

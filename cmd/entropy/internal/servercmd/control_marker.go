@@ -18,8 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// clusterMarker is the file that systemd.MarkerVariable names, or "" outside a service.
-// It holds the identity of the machine that created it.
+// clusterMarker is the path of the marker file, taken from the variable systemd.MarkerVariable, or "" outside a
+// service. The file holds the identity of the machine that created it.
 type clusterMarker string
 
 // markerOf returns the marker of the service that uses a data directory, if there is one.
@@ -37,7 +37,8 @@ func (m clusterMarker) exists() bool {
 	return err == nil
 }
 
-// check refuses to create a cluster in place of one whose data is missing.
+// check returns an error if the marker shows that a cluster existed here but its data is missing, so that a new cluster
+// is not created in its place.
 func (m clusterMarker) check(data string) error {
 	if _, err := os.Stat(filepath.Join(data, fabric.JournalFile)); !errors.Is(err, fs.ErrNotExist) || !m.exists() {
 		return nil

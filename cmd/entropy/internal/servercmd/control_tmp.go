@@ -10,9 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// checkPrivateTmp refuses paths in the directories that a unit's PrivateTmp replaces.
+// checkPrivateTmp rejects configured paths inside the temporary directories that systemd's PrivateTmp setting replaces.
 func (f *controlFlags) checkPrivateTmp() error {
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // systemd's services can read it
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // always readable in a systemd service
 	for _, path := range []string{
 		f.data, f.backup.To, f.backup.KeyFile, f.rules.File, f.normalize, f.executors, f.ledger.ClickHouse.PasswordFile, f.ledger.ClickHouse.CAFile,
 	} {

@@ -24,7 +24,7 @@ func asServer(a *cli.App, c *cobra.Command) *cobra.Command {
 	run := c.RunE
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		c.SetContext(systemd.WithNotify(ctx, a.Env("NOTIFY_SOCKET")))
-		os.Unsetenv("NOTIFY_SOCKET") // container runtimes would pass it on
+		os.Unsetenv("NOTIFY_SOCKET") // container runtimes would pass this variable on
 		dir := c.Flag("data").Value.String()
 		if _, err := os.Stat(dir); err != nil {
 			dir = filepath.Dir(dir)
@@ -77,7 +77,7 @@ func ownerOf(a *cli.App, dir string) runas.Account {
 	if u, ok := systemd.Own(a.Env).UnitOf(dir); ok && u.InUse() {
 		return accountOf(u)
 	}
-	for _, name := range []string{"journal.db", "worker-state", "."} { // a server that is root may use another account's directory
+	for _, name := range []string{"journal.db", "worker-state", "."} { // check the files first: a root server may use another account's directory
 		var st syscall.Stat_t
 		if syscall.Stat(filepath.Join(dir, name), &st) == nil {
 			return runas.Account{UID: int(st.Uid), GID: int(st.Gid)}
@@ -86,10 +86,10 @@ func ownerOf(a *cli.App, dir string) runas.Account {
 	return runas.Account{}
 }
 
-// restoreTarget returns this host's services, and the control plane's data directory if data
-// that is restored into dir is meant for it.
+// restoreTarget returns this host's control plane and standby services. If data restored into dir is meant for the
+// control plane service, it also returns that service's data directory.
 func restoreTarget(m systemd.Manager, dir string) (control, standby systemd.Unit, own string) {
-	control, _ = m.Unit(systemd.Control) // without an answer, it counts as not installed
+	control, _ = m.Unit(systemd.Control) // on error, the service counts as not installed
 	standby, _ = m.Unit(systemd.Standby)
 	if c, err := control.Command(); err == nil && (c.Path("data") == dir || control.InUse() || standby.InUse()) {
 		own = c.Path("data")

@@ -34,7 +34,7 @@ func examineData(ctx context.Context, a *cli.App, dir string) []finding {
 	if err := markerOf(a, dir).check(dir); err != nil {
 		return []finding{failure(subject, err)}
 	}
-	if owner := ownerOf(a, dir); owner.UID != 0 { // root would find nothing unwritable
+	if owner := ownerOf(a, dir); owner.UID != 0 { // check as the owner, because root can write everywhere
 		defer syscall.Setegid(os.Getegid())
 		defer syscall.Seteuid(0)
 		if err := errors.Join(syscall.Setegid(owner.GID), syscall.Seteuid(owner.UID)); err != nil {

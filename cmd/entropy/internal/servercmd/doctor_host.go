@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// examineHost warns of the host's settings that break the jobs of the worker in a data directory.
+// examineHost warns about host settings that would break the jobs of the worker whose data directory is dir.
 func examineHost(dir string) (out []finding) {
 	g, err := guards.Read(filepath.Join(dir, "worker-state"))
 	if err != nil {
@@ -33,7 +33,8 @@ func examineHost(dir string) (out []finding) {
 	return out
 }
 
-// removesIPC asks logind, because the default differs between distributions.
+// removesIPC reports whether logind's RemoveIPC setting is on. It queries logind, because the default differs between
+// distributions.
 func removesIPC() bool {
 	if !systemd.Booted() {
 		return false

@@ -177,7 +177,7 @@ func (s *eventSink) event(epoch uint64, e *entropy.Event) error {
 	return err
 }
 
-// close ends a JSON array.
+// close writes the end of the JSON array, if the output is one.
 func (s *eventSink) close() error {
 	if s.a.Global.Output != cli.OutputJSON {
 		return nil

@@ -87,7 +87,7 @@ func standbyCommand(a *cli.App) *cobra.Command {
 
 // joinPair initializes a new data directory as the synchronous standby of a control plane.
 func joinPair(ctx context.Context, a *cli.App, client *entropy.Client, conf fabric.ControlConfig) error {
-	if _, port, _ := net.SplitHostPort(conf.Listen); port == "0" { // config has checked it
+	if _, port, _ := net.SplitHostPort(conf.Listen); port == "0" { // conf.Listen was already validated
 		return cli.Usagef("--sync needs a fixed port in --listen: the control plane and the witness remember it")
 	}
 	if connect.OnLoopback("http://"+conf.Listen) && !connect.OnLoopback(client.Server()) {

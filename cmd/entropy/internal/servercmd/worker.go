@@ -276,7 +276,8 @@ func runWorker(ctx context.Context, conf fabric.WorkerConfig, allowSleep bool) e
 // exitUnconfigured is EX_CONFIG of sysexits.h, and the unit's RestartPreventExitStatus.
 const exitUnconfigured = 78
 
-// withoutRestart keeps systemd from restarting a worker that lacks a token.
+// withoutRestart converts err to an exit code after which systemd does not restart the service. It is used when a
+// worker has no token. Outside a service it returns err unchanged.
 func withoutRestart(ctx context.Context, err error) error {
 	if !systemd.Notifies(ctx) {
 		return err

@@ -25,7 +25,7 @@ var errControlMoved = errors.New("the control plane on this host has a new addre
 func followLocalControl(ctx context.Context, a *cli.App, conf fabric.WorkerConfig, allowSleep bool) error {
 	dir, err := a.Finder().ControlDir()
 	published := func() string {
-		text, _ := os.ReadFile(filepath.Join(dir, fabric.URLFile)) // it is missing while a standby follows
+		text, _ := os.ReadFile(filepath.Join(dir, fabric.URLFile)) // the file is missing while this host is a standby
 		return strings.TrimSpace(string(text))
 	}
 	given := strings.Replace(conf.Server, "://localhost:", "://127.0.0.1:", 1)

@@ -53,7 +53,7 @@ func (f *localFlags) dir(a *cli.App) (evacuation.Dir, error) {
 		return "", entropy.Errorf(entropy.CodeForbidden, "a job cannot evacuate its worker").WithHint("run the command in a shell of the machine's owner")
 	}
 	candidates := []string{f.data}
-	if !f.flags.Changed("data") && f.data == filepath.Join(a.DataDir(), "worker") { // this account has no service
+	if !f.flags.Changed("data") && f.data == filepath.Join(a.DataDir(), "worker") { // this account has no user service, so try the system's too
 		candidates = append(candidates, packagedData)
 	}
 	for _, data := range candidates {

@@ -28,7 +28,7 @@ const (
 
 	gpuUnit         = "entropy-gpus"
 	mountDropIn     = "/etc/systemd/system/mount.d/entropy.conf" // overrides the package's drop-in
-	bareProgram     = "/usr/local/bin/entropy"                   // as in the embedded units
+	bareProgram     = "/usr/local/bin/entropy"                   // the path used in the embedded unit files
 	packagedProgram = "/usr/bin/entropy"
 )
 
@@ -230,7 +230,7 @@ func (m *machine) usableService(name string) (service, error) {
 
 // checkProgram refuses a service whose own unit or drop-in runs another program, because a restart would not upgrade it.
 func (m *machine) checkProgram(s service) error {
-	if slices.ContainsFunc(strings.Fields(strings.Join(s.command.Args, " ")), isThisProgram) { // it may follow a wrapper such as nice
+	if slices.ContainsFunc(strings.Fields(strings.Join(s.command.Args, " ")), isThisProgram) { // the program may follow a wrapper such as nice
 		return nil
 	}
 	err := entropy.Errorf(entropy.CodeConflict, "%s runs %s, which is not this program, so it was not upgraded", s.Name, s.command.Args[0])

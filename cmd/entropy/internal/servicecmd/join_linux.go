@@ -117,7 +117,7 @@ func (m *machine) checkIdentity(worker service, token, name string) error {
 	return nil
 }
 
-// checkServer makes sure that the cluster answers at an address, before a working setting is replaced.
+// checkServer verifies that the cluster responds at a new address, before that address replaces one that works.
 func (m *machine) checkServer(ctx context.Context, worker service, server, token string) error {
 	client, err := m.workerClient(worker, server, token)
 	if err != nil {
@@ -148,7 +148,7 @@ func (m *machine) configureWorker(ctx context.Context, worker service, server, n
 		worker.command.Flag("server") != server {
 		return m.overridden(worker, "the server's address")
 	}
-	if !slices.Contains(strings.Split(worker.command.Env["ENTROPY_SERVER"], ","), server) { // a list also names the standby
+	if !slices.Contains(strings.Split(worker.command.Env["ENTROPY_SERVER"], ","), server) { // keep an existing list, which also has the standby
 		if err := m.setVariable(worker.Name, "ENTROPY_SERVER", server); err != nil {
 			return err
 		}
@@ -156,12 +156,12 @@ func (m *machine) configureWorker(ctx context.Context, worker service, server, n
 	if worker.has(identity.MembershipFile) {
 		return nil
 	}
-	host, _ := os.Hostname() // the worker reports a missing one
+	host, _ := os.Hostname() // the worker reports a missing host name
 	if old, err := fabric.DefaultWorkerName(worker.data); err == nil && string(old) != cmp.Or(name, worker.command.Flag("name"), host) {
 		if err := m.systemctl(ctx, "stop", worker.Name); err != nil {
 			return err
 		}
-		if _, err := identity.Forget(worker.data); err != nil { // a refused attempt has left a key with its name
+		if _, err := identity.Forget(worker.data); err != nil { // a rejected join may have left a key with the old name
 			return err
 		}
 	}

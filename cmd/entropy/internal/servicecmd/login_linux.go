@@ -14,7 +14,7 @@ import (
 // logIn saves an administrator's login for the user who ran sudo. Root and the owner of a user
 // service need none, because they can read the data directory. A login to another cluster is kept.
 func (m *machine) logIn(ctx context.Context, admin *entropy.Client) error {
-	var account runas.Account // the caller's own
+	var account runas.Account // the zero value means the caller's own account
 	finder := m.app.Finder()
 	if name := m.Env("SUDO_USER"); !m.User && name != "" && name != "root" {
 		var err error
@@ -63,7 +63,7 @@ func loginToken(ctx context.Context, admin *entropy.Client, saved, name string) 
 		}
 	}
 	created, err := admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RolePerson, Level: entropy.RoleAdmin, Name: name})
-	if code := entropy.ErrorCode(err); code == entropy.CodeConflict || code == entropy.CodeInvalid { // the name is taken, or cannot be a user's
+	if code := entropy.ErrorCode(err); code == entropy.CodeConflict || code == entropy.CodeInvalid { // the user name is taken or invalid
 		created, err = admin.CreateToken(ctx, entropy.TokenSpec{Role: entropy.RoleAdmin, Note: "login of " + name})
 	}
 	return created.Token, err

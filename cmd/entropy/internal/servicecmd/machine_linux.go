@@ -67,7 +67,7 @@ func (m *machine) service(name string) (s service, err error) {
 	return s, err
 }
 
-// sudo returns a command as the user must type it.
+// sudo returns command as the user must type it, with a sudo prefix where one is needed.
 func (m *machine) sudo(command string) string {
 	if m.User {
 		return command
@@ -168,7 +168,7 @@ func (m *machine) noteOthers(names ...string) {
 // journalFile marks the data directory of a control plane or a standby.
 const journalFile = "journal.db"
 
-// await calls done until it succeeds, the service's process exits, or the wait times out.
+// await calls the given function until it succeeds, the service's process exits, or the wait times out.
 func (m *machine) await(ctx context.Context, name string, done func(context.Context) error) error {
 	const patience, interval = 2 * time.Minute, 250 * time.Millisecond
 	started, err := m.Unit(name)

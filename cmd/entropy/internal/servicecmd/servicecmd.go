@@ -33,7 +33,7 @@ entropy service wrote. The data, the settings and the program are kept.
 Running jobs continue, but nothing reports their results until the worker starts again.
 To hand them back first, use entropy worker evacuate.`
 
-// Command returns entropy service.
+// Command returns the "service" command.
 func Command(a *cli.App) *cobra.Command {
 	var listen, name string
 	first := &cobra.Command{Use: "install", Short: "Set up the first machine of a cluster", Long: installLong, Args: cli.Argument(0, 0, ""),

@@ -22,7 +22,7 @@ import (
 func (m *machine) installForUser(ctx context.Context) error {
 	data, program := m.app.DataDir(), filepath.Join(m.Env("HOME"), ".local/bin/entropy")
 	if old, err := os.ReadFile(m.UnitFile(systemd.Control)); err == nil && m.wroteUnit(systemd.Control) {
-		_, rest, _ := strings.Cut(string(old), " --data ") // XDG_STATE_HOME may have changed since
+		_, rest, _ := strings.Cut(string(old), " --data ") // reuse the unit's directory: XDG_STATE_HOME may have changed
 		data, _, _ = strings.Cut(rest, " ")
 	}
 	for _, path := range []string{data, m.ConfigDir(), program} {

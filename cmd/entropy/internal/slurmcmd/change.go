@@ -18,7 +18,7 @@ var errFinished = errors.New("Job has already finished") //nolint:staticcheck,re
 type selection struct {
 	records []*record
 	arrays  map[entropy.JobID]string // whole arrays, with their numbers
-	unknown []string                 // references that name no job
+	unknown []string                 // references that match no job
 }
 
 func (c *selection) addArray(id entropy.JobID, number string) {
@@ -28,7 +28,7 @@ func (c *selection) addArray(id entropy.JobID, number string) {
 	c.arrays[id] = number
 }
 
-// widenToArrays replaces the members that are not created yet with their arrays.
+// widenToArrays selects a whole array instead of its members if the selection includes members that have not been created yet.
 func (c *selection) widenToArrays() {
 	for _, r := range c.records {
 		if r.array != "" && r.Version == 0 {
@@ -63,7 +63,7 @@ func (s *session) choose(ctx context.Context, refs []string) (chosen selection, 
 	return chosen, nil
 }
 
-// change applies a verb to the selection. It calls finished for each job or array that has ended.
+// change applies a verb to the selection. It calls the "finished" callback for each job or array that has ended.
 func (s *session) change(ctx context.Context, verb entropy.Verb, chosen selection, finished func(name string)) error {
 	names := maps.Clone(chosen.arrays)
 	if names == nil {

@@ -109,8 +109,8 @@ type session struct {
 	failed  bool
 	folds   bool // collapse the waiting members of named arrays; see fold
 
-	arrays  map[entropy.JobID]*entropy.Job // cache for array
-	reasons map[string]string              // cache for reason
+	arrays  map[entropy.JobID]*entropy.Job // cached results of session.array
+	reasons map[string]string              // cached results of session.reason
 }
 
 // connect sets s.service if necessary and calls f, retrying during a brief outage.

@@ -66,7 +66,7 @@ func (f *filter) allowFolding(s *session, own *entropy.JobFilter, each bool) {
 	own.Fold = !each && len(f.names) <= 1
 }
 
-// only returns the item of a list that has exactly one.
+// only returns the single item of a list, or "" if the list does not have exactly one.
 func only(items []string) string {
 	if len(items) != 1 {
 		return ""

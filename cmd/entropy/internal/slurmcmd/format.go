@@ -99,7 +99,7 @@ func (fs fields[T]) parseLetters(format string) (l layout[T], err error) {
 		case fs.byLetter(m[3]) == nil:
 			return l, fmt.Errorf("unknown field %%%s in the format", m[3])
 		default:
-			size, _ := strconv.Atoi(m[2]) // 0 if there is none
+			size, _ := strconv.Atoi(m[2]) // 0 if the format gives no width
 			l.columns = append(l.columns, column[T]{field: fs.byLetter(m[3]), size: size, right: m[1] != ""})
 			text, format = &l.columns[len(l.columns)-1].suffix, format[len(m[0]):]
 		}
@@ -116,7 +116,7 @@ func (fs fields[T]) parseNames(format string) (l layout[T], err error) {
 			return l, fmt.Errorf("unknown field %q in the format", m[1])
 		}
 		if m[1] != item {
-			c.size, _ = strconv.Atoi(m[3]) // 0 if there is none
+			c.size, _ = strconv.Atoi(m[3]) // 0 if the format gives no width
 		}
 		l.columns = append(l.columns, c)
 	}

@@ -59,7 +59,8 @@ func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*rec
 }
 
 // page lists jobs without their environment variables. It expands the members that the control plane collapsed into
-// copies of their representative. Only the ID and index of a copy are its own, so it is suitable only for fold.
+// copies of their representative. A copy differs from the representative only in its ID and index, so it is suitable
+// only as input to the fold function.
 func (s *session) page(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 	f.OmitEnv = true
 	page, err := s.service.Jobs(ctx, f)
@@ -191,7 +192,7 @@ func (s *session) resolve(ctx context.Context, ref string) (t target, err error)
 	switch {
 	case t.job != nil && t.job.Array != nil && ref != m[1]:
 		return t, nil
-	case t.job != nil && t.job.Spec.Batch != nil && ref == m[1]: // sbatch printed this number, so it wins over an ID
+	case t.job != nil && t.job.Spec.Batch != nil && ref == m[1]: // a number printed by sbatch takes precedence over an identical job ID
 		return t, nil
 	}
 	t.job, err = s.byReference(ctx, ref)
@@ -213,8 +214,8 @@ func (s *session) byReference(ctx context.Context, ref string) (*entropy.Job, er
 	return nil, err
 }
 
-// find returns the jobs that ref names. It may leave out members of an array that are not in
-// one of the states; nil means all states.
+// find returns the jobs that ref identifies. It may leave out members of an array that are not in one of the states;
+// nil means all states.
 func (s *session) find(ctx context.Context, ref string, states []entropy.State) ([]*record, error) {
 	t, err := s.resolve(ctx, ref)
 	if err != nil {
@@ -260,7 +261,7 @@ func (s *session) expand(ctx context.Context, t target, states []entropy.State) 
 	}), nil
 }
 
-// findAll returns the distinct jobs that refs name, and the refs that match no job.
+// findAll returns the distinct jobs that refs identify, and the refs that match no job.
 func (s *session) findAll(ctx context.Context, refs []string, states []entropy.State) (records []*record, unknown []string, err error) {
 	for _, ref := range refs {
 		found, err := s.find(ctx, strings.TrimSpace(ref), states)

@@ -99,7 +99,8 @@ func (n *node) reason() string {
 	return cmp.Or(cli.Printable(n.Unfit), n.Evacuating, n.Reason, "drained")
 }
 
-// partialFaults lists what keeps some jobs off a node that still takes others, or returns "".
+// partialFaults describes the faults that keep some jobs, but not all, from running on the node. It returns "" if there
+// are none.
 func (n *node) partialFaults() string {
 	var all []string
 	for _, r := range n.Restrictions {

@@ -44,7 +44,7 @@ func cpuDuration(d time.Duration) string {
 
 func seconds(d time.Duration) string { return strconv.FormatInt(int64(d/time.Second), 10) }
 
-// stamp formats t in local time. If t is zero, it returns the placeholder none.
+// stamp formats t in local time. If t is zero, it returns the given placeholder.
 func stamp(t time.Time, none string) string {
 	if t.IsZero() {
 		return none
@@ -52,7 +52,7 @@ func stamp(t time.Time, none string) string {
 	return t.Local().Format("2006-01-02T15:04:05")
 }
 
-// timeOf returns the zero time for nil.
+// timeOf returns *t, or the zero time if t is nil.
 func timeOf(t *time.Time) time.Time {
 	if t == nil {
 		return time.Time{}

@@ -46,11 +46,11 @@ func newRecord(j *entropy.Job) *record {
 	if a := j.Spec.Array; a != nil {
 		r.indexes = spans{{a.Index, a.Index}}
 	}
-	j.Spec.Env, j.Spec.Command = nil, nil // they are large, and a list may have a million jobs
+	j.Spec.Env, j.Spec.Command = nil, nil // drop these large fields, because a list may have a million jobs
 	return r
 }
 
-// id returns 17, 17_3 or 17_[2-9%2].
+// id returns the job ID in Slurm's notation, such as 17, 17_3 or 17_[2-9%2].
 func (r *record) id() string {
 	switch {
 	case r.array == "":
@@ -61,7 +61,7 @@ func (r *record) id() string {
 	return r.array + "_" + r.taskID()
 }
 
-// rawID returns the job's own number. Members that are folded or not created yet have the array's.
+// rawID returns the job's own number. Members that are folded or not created yet use the array's number.
 func (r *record) rawID() string {
 	if r.folded || r.array != "" && r.Number == 0 {
 		return r.array
@@ -72,7 +72,7 @@ func (r *record) rawID() string {
 // arrayID returns the array's number, or the job's own if it is not an array member.
 func (r *record) arrayID() string { return cmp.Or(r.array, r.rawID()) }
 
-// taskID returns 3, 2-9%2, or N/A for a job that is in no array.
+// taskID returns the array index or indexes, such as 3 or 2-9%2. It returns N/A for a job that is not in an array.
 func (r *record) taskID() string {
 	switch {
 	case r.array == "":
@@ -178,7 +178,7 @@ func (r *record) held(resource string) entropy.Amount {
 	return r.Spec.Resources[resource]
 }
 
-// variable returns a SLURM_ variable of the job that is a number.
+// variable returns the job's variable SLURM_<name> as an integer, or the given default if it is missing or not a number.
 func (r *record) variable(name string, unset int64) int64 {
 	if n, err := strconv.ParseInt(r.batch().Variables["SLURM_"+name], 10, 32); err == nil {
 		return n
@@ -219,7 +219,7 @@ func (r *record) tres(unit string) []string {
 	return parts
 }
 
-// priority is positive, as in Slurm, and 0 for a held job.
+// priority returns the job's priority in Slurm's terms: a positive number, or 0 for a held job.
 func (r *record) priority() int {
 	if r.Held {
 		return 0
@@ -274,7 +274,7 @@ func (r *record) waited(now time.Time) time.Duration {
 	return max(0, cmp.Or(r.start(), r.end(), now).Sub(r.CreatedAt))
 }
 
-// limit formats the job's time limit with write.
+// limit formats the job's time limit with the given function.
 func (r *record) limit(write func(time.Duration) string) string {
 	if r.Spec.RunTimeout == 0 {
 		return "UNLIMITED"
@@ -292,7 +292,7 @@ func (r *record) exit() (code, signal int) {
 			code = *r.run.ExitCode
 		}
 	}
-	if r.state == failed && code == 0 && signal == 0 { // it could not start, or its results were not saved
+	if r.state == failed && code == 0 && signal == 0 { // the job could not start, or its results were not saved
 		code = 1
 	}
 	return code, signal

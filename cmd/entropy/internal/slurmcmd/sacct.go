@@ -135,8 +135,8 @@ func (o *sacct) run(ctx context.Context, s *session, _ []string) (err error) {
 	return l.write(s.Stdout, rows, !o.noHeader)
 }
 
-// readWindow sets start and end, with the defaults of sacct's manual. An end of now is left zero,
-// because the control plane's clock may be ahead of this one.
+// readWindow sets the start and end of the time window, with the defaults from sacct's manual. If the window ends now,
+// its end is left zero, because the control plane's clock may be ahead of the local one.
 func (o *sacct) readWindow(now time.Time) (err error) {
 	start, end := o.startText, o.endText
 	switch byState := len(o.inStates) > 0; {

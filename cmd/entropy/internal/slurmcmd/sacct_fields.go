@@ -60,7 +60,7 @@ func accountedExit(r *record) string {
 	return "0:0"
 }
 
-// fields returns the fields of sacct. An abbreviation means the first that starts with it.
+// fields returns the fields of sacct. Their order matters, because an abbreviated name selects the first field that it matches.
 func (o *sacct) fields(ctx context.Context, s *session) fields[*record] {
 	return slices.Concat(fields[*record]{
 		{header: "JobID", width: -12, value: withStep((*record).id)},
@@ -92,7 +92,7 @@ func (o *sacct) fields(ctx context.Context, s *session) fields[*record] {
 func sacctTimes(now time.Time) fields[*record] {
 	elapsed := func(r *record) time.Duration { return r.elapsed(now).Truncate(time.Second) }
 	reserved := func(r *record) time.Duration { return elapsed(r) * time.Duration(r.cpus()) }
-	queued := func(r *record) time.Duration { // since it became eligible
+	queued := func(r *record) time.Duration { // time spent waiting since the job became eligible
 		if r.eligible().IsZero() {
 			return 0
 		}

@@ -19,7 +19,7 @@ func (r *record) used() entropy.Sample {
 	return accounting.Summary(r.run)
 }
 
-// totalCPU is empty if the CPU time is unknown.
+// totalCPU formats the CPU time that the job used, or returns "" if it is unknown.
 func totalCPU(r *record) string {
 	if d := r.used().CPUTime; d != nil {
 		return cpuDuration(d.D())

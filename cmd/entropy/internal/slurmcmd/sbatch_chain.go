@@ -204,7 +204,7 @@ func (b *batchJob) takeResults(c *chain) error {
 		case up.FilesDeletedAt != nil:
 			return cli.Usagef("the files of job %s were deleted, so this job cannot continue with them", ref).
 				WithHint("if you have fetched them, leave out the dependency; otherwise submit job %s again", ref)
-		case spec.After[i].On == entropy.OnFailure: // such a dependency cannot have results
+		case spec.After[i].On == entropy.OnFailure: // an OnFailure dependency cannot supply files, so add an OnEnd one
 			spec.After = append(slices.Clip(spec.After), entropy.Dependency{Job: up.ID, On: entropy.OnEnd, Into: slurm.ResultDir(i, up.Array != nil)})
 		default:
 			spec.After[i].Into = slurm.ResultDir(i, up.Array != nil)
@@ -242,7 +242,8 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
 	return nil
 }
 
-// passedOn returns the marks in changed whose entries a dependent of the jobs would inherit. changed must be sorted.
+// passedOn filters the given marks of changed files, which must be sorted. It keeps those whose files a job that
+// depends on the given jobs would inherit.
 func (b *batchJob) passedOn(ctx context.Context, jobs []*entropy.Job, changed []string) (marks []string, _ error) {
 	for _, up := range jobs {
 		entries, err := jobcmd.PassedOn(ctx, b.a, up)

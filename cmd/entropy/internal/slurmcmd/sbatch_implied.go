@@ -43,7 +43,7 @@ func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain)
 		switch up, err := service.Job(ctx, id); {
 		case err != nil:
 			return err
-		case ranInPlace(up), b.outer != nil && up.Parent() != b.outer.ID: // the directory already has their files
+		case ranInPlace(up), b.outer != nil && up.Parent() != b.outer.ID: // the directory already has this job's files
 		case up.FilesDeletedAt != nil:
 			b.a.Notef("warning: the files of job %s were deleted, so this job gets only those that you have fetched", cli.JobRef(up))
 		default:

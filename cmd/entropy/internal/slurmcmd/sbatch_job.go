@@ -143,7 +143,7 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 		spec.Grace = entropy.Duration(slurmGrace)
 	}
 	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
-		b.sub.Array.Replace = "\x01" // Slurm replaces nothing in the arguments
+		b.sub.Array.Replace = "\x01" // a placeholder that matches nothing, because Slurm does not substitute in arguments
 	}
 	if b.outer, err = outerJob(ctx, b.a); err != nil {
 		return err
@@ -208,8 +208,8 @@ func (b *batchJob) loginName() string {
 // variables returns the SLURM_ variables that are known at submission.
 func (b *batchJob) variables() map[string]string {
 	v := b.script.Options.Variables(&b.script.Translation.Shape)
-	v["SLURM_SUBMIT_HOST"], _ = os.Hostname()                                                 // it may be empty
-	if export := b.script.Options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
+	v["SLURM_SUBMIT_HOST"], _ = os.Hostname()                                                 // on error, the host name stays empty
+	if export := b.script.Options["export"]; export != "" && !strings.Contains(export, "=") { // omit NAME=VALUE lists, whose values are private
 		v["SLURM_EXPORT_ENV"] = export
 	}
 	propagate.Record(v)
@@ -221,7 +221,8 @@ func (b *batchJob) variables() map[string]string {
 	return v
 }
 
-// recordParents lets workers recognize a shared directory that is replaced while the job waits.
+// recordParents stores the identity of the working directory's parents in the job, so that workers still recognize a
+// shared directory that is replaced while the job waits.
 func (b *batchJob) recordParents() error {
 	if spec := &b.sub.Spec; spec.Project == nil && spec.Batch.Dir.Inode != 0 {
 		spec.Batch.Variables[dirid.ParentsVariable] = dirid.Parents(&spec.Batch.Dir)
@@ -356,7 +357,7 @@ func (b *batchJob) setSingleton(ctx context.Context) error {
 			spec.After = append(spec.After, d)
 		}
 	}
-	// An actor lists only its descendants.
+	// An actor can list only its descendants, so check the calling job separately.
 	if j := b.outer; j != nil && j.Spec.Batch != nil && j.Spec.Name == spec.Name && j.Spec.Batch.User == spec.Batch.User {
 		b.dependOnOuter()
 	}

@@ -101,7 +101,7 @@ func (b *batchJob) inform(format string, args ...any) {
 func (b *batchJob) identify(chosen string) error {
 	here, err := os.Getwd()
 	if err == nil {
-		here, err = filepath.EvalSymlinks(here) // a link to it may exist only on this host
+		here, err = filepath.EvalSymlinks(here) // a symlink in the path may exist only on this host
 	}
 	if err != nil {
 		return cli.Usagef("cannot find the current directory: %v", err)
@@ -177,8 +177,8 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 	b.inform("the job runs in %s, which %d of %d workers share; --ship would use the others too", cli.Printable(b.dir), seeing, seeing+len(others))
 }
 
-// anyAttempt returns a path in a workspace of the outer job in a form that is the same for all
-// its attempts. It returns any other path unchanged.
+// anyAttempt replaces the workspace prefix of a path with $WORKSPACE if the path is in a workspace of the outer job
+// (the job that runs sbatch). The result is the same in all attempts. Other paths are returned unchanged.
 func (b *batchJob) anyAttempt(dir string) string {
 	if below, ok := belowWorkspace(b.outer, dir); ok {
 		return "$WORKSPACE" + below
@@ -186,7 +186,8 @@ func (b *batchJob) anyAttempt(dir string) string {
 	return dir
 }
 
-// belowWorkspace returns the rest of a path in the workspace of any attempt of j, which may be nil.
+// belowWorkspace returns the part of dir that follows the workspace prefix, if dir is in the workspace of any attempt
+// of j. j may be nil.
 func belowWorkspace(j *entropy.Job, dir string) (below string, ok bool) {
 	for i := 0; j != nil && i < len(j.Attempts) && !ok; i++ {
 		_, below, ok = strings.Cut(dir, string(j.Attempts[i].AssignmentID))
@@ -196,7 +197,7 @@ func belowWorkspace(j *entropy.Job, dir string) (below string, ok bool) {
 
 // inTemporaryDir reports whether the job's directory is deleted with the outer job's attempt.
 func (b *batchJob) inTemporaryDir() bool {
-	dir, _ := filepath.EvalSymlinks(b.dir) // it may exist only on the workers
+	dir, _ := filepath.EvalSymlinks(b.dir) // the directory may exist only on the workers
 	temp, _ := filepath.EvalSymlinks(submit.AttemptDir(b.a))
 	_, ok := belowWorkspace(b.outer, b.dir)
 	return ok || submit.PathBelow(temp, dir) != ""
@@ -255,7 +256,7 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 
 // dirNames returns the path of the job's directory, and the shell's path for it if that differs.
 func (b *batchJob) dirNames() []string {
-	here, _ := os.Getwd() // identify has checked it
+	here, _ := os.Getwd() // b.identify has already checked for an error
 	if real, _ := filepath.EvalSymlinks(here); real == b.dir && here != real {
 		return []string{b.dir, here}
 	}

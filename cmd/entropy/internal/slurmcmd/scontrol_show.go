@@ -82,7 +82,7 @@ func (s *session) showConfig(ctx context.Context) error {
 	}
 	text := "Configuration data as of " + stamp(s.Now(), "") + "\n"
 	for _, setting := range [][2]string{
-		{"AccountingStorageType", "accounting_storage/slurmdbd"}, // tools read this as: sacct works
+		{"AccountingStorageType", "accounting_storage/slurmdbd"}, // tools take this value to mean that sacct works
 		{"ClusterName", clusterName},
 		{"JobRequeue", requeue},
 		{"MaxArraySize", decimal(entropy.MaxLargeArray)},
@@ -111,7 +111,7 @@ func (s *session) showJobs(ctx context.Context, refs []string) (shown [][]string
 		return [][]string{{"No jobs in the system"}}, nil
 	}
 	for _, r := range fold(records) {
-		if r.Attempt > len(r.Attempts) && !r.folded { // for the number of restarts
+		if r.Attempt > len(r.Attempts) && !r.folded { // fetch all attempts, to count the restarts
 			if j, err := s.service.Job(ctx, r.ID); err == nil {
 				if r, err = s.record(ctx, j); err != nil {
 					return nil, err

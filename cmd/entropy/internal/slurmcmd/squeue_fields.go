@@ -54,7 +54,7 @@ func squeueFields(ctx context.Context, s *session) fields[*record] {
 		{names: "RestartCnt", header: "RESTART_COUNT", value: func(r *record) string { return decimal(s.restarts(ctx, r)) }},
 		{names: "exit_code", header: "EXIT_CODE", value: func(r *record) string {
 			code, signal := r.exit()
-			return decimal(code<<8 | signal) // a wait status
+			return decimal(code<<8 | signal) // encoded like a wait(2) status
 		}},
 	}, slices.Concat(squeueTimes(s.Now), squeueResources, squeueConstants)...)
 }

@@ -96,7 +96,7 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 			step += " --pty --input=0 --unbuffered" // workers of earlier releases ignore --pty and need the other two flags
 		}
 		step = " srun" + step + " --"
-	} else { // the command is the step
+	} else { // without an inner srun, the command itself is step 0
 		exports += " SLURM_STEP_ID=0 SLURM_STEPID=0"
 	}
 	b.text = []byte("#!/bin/sh\nexport " + exports + "\nexec" + step + ` "$@"` + "\n")

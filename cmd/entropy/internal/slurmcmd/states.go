@@ -23,7 +23,7 @@ var (
 	nodeFailed  = state{"NF", "NODE_FAIL"}
 	outOfMemory = state{"OOM", "OUT_OF_MEMORY"}
 	deadline    = state{"DL", "DEADLINE"}
-	requeued    = state{"RQ", "REQUEUED"} // only of earlier runs, in sacct --duplicates
+	requeued    = state{"RQ", "REQUEUED"} // used only for earlier runs, in sacct --duplicates
 )
 
 // allStates lists all of Slurm's states. Those that never occur in Entropy are still valid in filters.

@@ -65,8 +65,8 @@ func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, er
 	return err
 }
 
-// childKey derives an idempotency key from a hash of work and the number of times that this attempt has submitted it.
-// The control plane uses such keys to match the children of earlier attempts.
+// childKey derives an idempotency key from a hash of the given job description and the number of times that this
+// attempt has submitted it. The control plane uses such keys to match the children of earlier attempts.
 func childKey(a *cli.App, work any) (key string, err error) {
 	b, err := json.Marshal(work)
 	if err != nil {

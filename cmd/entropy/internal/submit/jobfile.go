@@ -110,7 +110,7 @@ func outsideDependencies(subs []entropy.Submission) (outside []*entropy.Dependen
 	for i := range subs {
 		for k := range subs[i].Spec.After {
 			d := &subs[i].Spec.After[k]
-			array := d.Job[:max(0, strings.LastIndexByte(string(d.Job), '.'))] // if d.Job is a member
+			array := d.Job[:max(0, strings.LastIndexByte(string(d.Job), '.'))] // the array's ID, if d.Job is an array member
 			if !own[d.Job] && !own[array] {
 				outside = append(outside, d)
 			}

@@ -246,7 +246,7 @@ func (files *Files) placeSetup(ctx context.Context, setup *entropy.Setup, dir st
 	return nil
 }
 
-// setupFiles reads the files that a job has, or that placeSetup can add from dir.
+// setupFiles provides the files that a job's setup may read: the job's own, and those that placeSetup can add from dir.
 type setupFiles struct {
 	files      Files
 	dir        string

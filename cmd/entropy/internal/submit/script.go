@@ -25,7 +25,7 @@ import (
 
 // script is a local file that is uploaded and run as a job. Its header may contain flags.
 type script struct {
-	inProject string // path within the job's project; "" if it is uploaded as an input
+	inProject string // path within the job's project; "" if the script is uploaded as an input
 	batch     bool   // submitted by sbatch, which takes an idempotency key only from the header
 
 	path       string
@@ -48,9 +48,9 @@ const (
 	maxHeader     = 64 << 10 // bytes of a script that are scanned for directives
 )
 
-// readScript reads the local program that word names, if it should be uploaded: a script, along with its header
-// flags, or a binary with a relative path. It returns nil if word names a command on the worker, and an error if the
-// file cannot be executed anywhere.
+// readScript reads the local program that the given word refers to, if it should be uploaded: a script, along with its
+// header flags, or a binary with a relative path. It returns nil if word names a command on the worker, and an error if
+// the file cannot be executed anywhere.
 func (f *Flags) readScript(word string) (*script, error) {
 	info, err := os.Stat(word)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() || f.Spec.Handler != "" {

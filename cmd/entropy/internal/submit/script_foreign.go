@@ -73,7 +73,7 @@ func readPBSResources(text string, o slurm.Options, ignored func(what string)) {
 		"gpus": "gpus-per-node", "ngpus": "gpus-per-node", "nodes": "nodes"}
 	for _, part := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ':' && !strings.Contains(text, "walltime") }) {
 		name, value, _ := strings.Cut(part, "=")
-		if _, err := strconv.Atoi(value); options[name] == "" || name == "nodes" && err != nil { // nodes may name hosts
+		if _, err := strconv.Atoi(value); options[name] == "" || name == "nodes" && err != nil { // nodes= may list hosts
 			ignored("-l " + part)
 		} else {
 			o.Set(options[name], value)

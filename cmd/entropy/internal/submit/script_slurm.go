@@ -155,7 +155,7 @@ func (t *translation) times(now time.Time) error {
 	return err
 }
 
-// singleton is the dependency on earlier jobs of the same name. Only sbatch looks them up.
+// singleton is Slurm's dependency on earlier jobs of the same name. Only the sbatch command resolves it to jobs.
 const singleton = "singleton"
 
 func (t *translation) IsSingleton() bool {

@@ -24,7 +24,7 @@ func NewTemplate(s *pflag.FlagSet) *Template {
 	t := new(Template)
 	t.flags.Register(s)
 	for _, name := range []string{"id", "idempotency-key", "not-before"} {
-		_ = s.MarkHidden(name) // they apply to a single job, so schedules reject them
+		_ = s.MarkHidden(name) // these flags apply to a single job, so schedules reject them
 	}
 	return t
 }
@@ -73,7 +73,7 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 			sub.Spec.Project = nil // look for the command in the new project
 		}
 		setup := sub.Spec.Setup
-		sub.Spec.Setup = nil // its files may be among the old inputs
+		sub.Spec.Setup = nil // skip the setup check here, because the setup's files may be among the old inputs
 		if err := placeCommand(ctx, &sub, &files, "."); err != nil {
 			return err
 		}
@@ -100,7 +100,8 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	return err
 }
 
-// changeArray applies the flags that remove the array of spec, or change it without naming its members.
+// changeArray handles array flags that give no new list of members. An empty --array or --each-line removes spec's
+// array, and --max-running and --replace modify the existing one.
 func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
 	g, given := &t.flags, t.flags.given.Changed
 	switch {
@@ -117,7 +118,7 @@ func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
 	}
 }
 
-// keepUnreplaced adds to spec the old inputs for which files has no file or directory of the same name.
+// keepUnreplaced copies the old job's inputs to spec, except those that a new file or directory of the same name replaces.
 func (files Files) keepUnreplaced(spec, old *entropy.JobSpec) {
 	top := func(path string) string { name, _, _ := strings.Cut(path, "/"); return name }
 	given := make(map[string]bool)

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// budget is how many jobs a black hole of two slots may cost.
+// budget is the maximum number of jobs that may be lost to a two-slot worker that fails every job.
 const budget = 2 + 15
 
 var once = withAttempts("sweep", 1)
@@ -48,7 +48,8 @@ func TestNoWorkerIsTakenFromAUserWhoDidNotFailOnIt(t *testing.T) {
 	}
 }
 
-// onBad gives the jobs named sweep a fate on the bad worker, and counts them.
+// onBad returns a fault that gives each attempt of a job named "sweep" the given outcome on the faulty worker. It
+// counts those attempts in *count.
 func onBad(fate Fate, count *int) Fault {
 	return func(_ *World, j *entropy.Job, worker entropy.WorkerID, f *Fate) {
 		switch {

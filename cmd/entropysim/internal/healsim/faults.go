@@ -11,25 +11,25 @@ import (
 // Bad is the faulty worker.
 const Bad entropy.WorkerID = "w0"
 
-// Members is the size of a batch.
+// Members is the number of jobs in a batch.
 const Members = 40
 
-// Fleet is a number of workers and the usual duration of their jobs.
+// Fleet describes a simulated fleet by its number of workers and the usual duration of its jobs.
 type Fleet struct {
 	Workers int
 	Usual   time.Duration
 }
 
-// Fleets are those of the benchmark.
+// Fleets lists the fleets that the benchmark simulates.
 var Fleets = []Fleet{{3, 3 * time.Second}, {12, 10 * time.Minute}}
 
-// Sweep is the spec of the batches.
+// Sweep is the job spec that the simulated batches use.
 var Sweep = entropy.JobSpec{Name: "sweep"}
 
-// Fault changes the fate of an attempt, which otherwise takes the usual time give or take 2 %.
+// Fault modifies the simulated outcome of an attempt. Without a fault, an attempt takes the usual duration, plus or minus 2%.
 type Fault func(w *World, j *entropy.Job, worker entropy.WorkerID, f *Fate)
 
-// World returns a cluster with a fault, which may be nil.
+// World returns a simulated cluster of this fleet with the given fault, which may be nil.
 func (fl Fleet) World(remedies bool, seed uint64, fault Fault) *World {
 	return New(fl.Config(remedies, seed, fault))
 }
@@ -46,7 +46,7 @@ func (fl Fleet) Config(remedies bool, seed uint64, fault Fault) Config {
 		}}
 }
 
-// Failing makes the bad worker fail a share of its attempts at once.
+// Failing returns a fault that makes the given fraction of attempts on the bad worker fail immediately.
 func Failing(share float64) Fault {
 	return func(w *World, _ *entropy.Job, worker entropy.WorkerID, f *Fate) {
 		if worker == Bad && w.Rand.Float64() < share {
@@ -62,7 +62,7 @@ func Slow(_ *World, _ *entropy.Job, worker entropy.WorkerID, f *Fate) {
 	}
 }
 
-// HangFor is how many usual durations a hung attempt lasts before its run timeout.
+// HangFor is how long a hung attempt runs before it times out, as a multiple of the usual job duration.
 const HangFor = 30
 
 // Hanging makes one attempt in a hundred hang.
@@ -72,8 +72,8 @@ func Hanging(w *World, _ *entropy.Job, _ entropy.WorkerID, f *Fate) {
 	}
 }
 
-// BrokenJobs makes jobs fail at once on every worker. By turns, all members of an array are broken,
-// its second half, a fifth at random, or every third.
+// BrokenJobs makes jobs fail immediately on every worker. The broken members vary from array to array: all of them, the
+// second half, a random fifth, or every third one.
 func BrokenJobs(_ *World, j *entropy.Job, _ entropy.WorkerID, f *Fate) {
 	index := j.Spec.Array.Index
 	if [...]bool{true, index >= Members/2, hash(j.ID)%5 == 0, index%3 == 0}[hash(j.Spec.Array.Of)%4] {
@@ -93,7 +93,7 @@ func FlakyJobs(w *World, _ *entropy.Job, _ entropy.WorkerID, f *Fate) {
 	}
 }
 
-// Until ends a fault when repaired becomes true.
+// Until returns a fault that applies the given one until *repaired becomes true.
 func Until(repaired *bool, fault Fault) Fault {
 	return func(w *World, j *entropy.Job, worker entropy.WorkerID, f *Fate) {
 		if !*repaired {
@@ -108,7 +108,7 @@ func hash(id entropy.JobID) uint32 {
 	return h.Sum32() >> 8
 }
 
-// Named returns the first alarm of a channel about the bad worker, or nil.
+// Named returns the first alarm about the bad worker on the given detection channel, or nil if there is none.
 func (w *World) Named(channel string) *Alarm {
 	for i := range w.Alarms {
 		if a := &w.Alarms[i]; a.Channel == channel && a.Entity == entropy.Entity(entropy.KindWorker, string(Bad)) {
@@ -118,7 +118,7 @@ func (w *World) Named(channel string) *Alarm {
 	return nil
 }
 
-// Count returns the number of alarms of a channel.
+// Count returns the number of alarms raised on the given detection channel.
 func (w *World) Count(channel string) (n int) {
 	for _, a := range w.Alarms {
 		if a.Channel == channel {
@@ -128,7 +128,7 @@ func (w *World) Count(channel string) (n int) {
 	return n
 }
 
-// RunFor runs one batch after another for at least d, and returns how many.
+// RunFor runs one batch after another for at least d, and returns the number of batches.
 func (w *World) RunFor(spec entropy.JobSpec, d time.Duration) (batches int) {
 	for end := w.Elapsed() + d; w.Elapsed() < end; batches++ {
 		w.Batch(spec, Members)

@@ -22,8 +22,8 @@ func withAttempts(name string, attempts int) entropy.JobSpec {
 	return entropy.JobSpec{Name: name, Retry: entropy.RetryPolicy{MaxAttempts: attempts}}
 }
 
-// BlackHole returns how many of 1,000 jobs fail if one of three workers fails every job at once.
-// They are one array, or differently named.
+// BlackHole returns how many of 1,000 jobs fail if one of three workers fails every job immediately. The jobs form one
+// array or, if the "named" argument is set, are separate jobs with distinct names.
 func BlackHole(seed uint64, slots, attempts int, named bool) int {
 	const jobs = 1000
 	conf := trio.Config(true, seed, Failing(1))
@@ -39,7 +39,8 @@ func BlackHole(seed uint64, slots, attempts int, named bool) int {
 	return failed
 }
 
-// FailingEverywhere returns how many times as long an array that fails on every worker takes with brakes as without.
+// FailingEverywhere simulates an array that fails on every worker. It returns the array's duration with brakes divided
+// by its duration without them.
 func FailingEverywhere(seed uint64, slots, attempts, members int) float64 {
 	run := func(remedies bool) float64 {
 		took, _ := New(Config{Workers: 3, Slots: slots, Remedies: remedies, Seed: seed, Tick: time.Second,
@@ -49,9 +50,9 @@ func FailingEverywhere(seed uint64, slots, attempts, members int) float64 {
 	return run(true) / run(false)
 }
 
-// HealthyLab runs four users of one tenant on five sound workers with GPUs, one of them small.
-// One user's jobs are often broken, one's are flaky, and one's do not fit the small worker's GPUs.
-// It returns how often a brake covered a user on a worker or GPU on which that user never failed.
+// HealthyLab simulates four users of one tenant on five healthy GPU workers, one of which has small GPUs. One user's
+// jobs are often broken, another's are flaky, and a third's do not fit the small GPUs. It returns how often a brake
+// held a user back from a worker or GPU on which that user's jobs had never failed.
 func HealthyLab(seed uint64, days int) (w *World, wronged int) {
 	type place struct {
 		user   brake.ID
@@ -75,7 +76,7 @@ func HealthyLab(seed uint64, days int) (w *World, wronged int) {
 			}
 		}
 		if w.Worker(worker).Restricted(entropy.RestrictQuarantined, entropy.DefaultTenant) != nil &&
-			!slices.ContainsFunc(brakes, func(b brake.Brake) bool { return b.Worker == worker && b.Quarantined }) { // it would hold every user
+			!slices.ContainsFunc(brakes, func(b brake.Brake) bool { return b.Worker == worker && b.Quarantined }) { // this quarantine blocks all users
 			wronged++
 		}
 	})

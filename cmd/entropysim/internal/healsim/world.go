@@ -21,29 +21,29 @@ import (
 
 // The modeled delays.
 const (
-	startDelay  = 20 * time.Millisecond  // from an assignment to the start of its process, and of a failure at once
+	startDelay  = 20 * time.Millisecond  // from an assignment until its process starts; also the duration of an immediate failure
 	remedyDelay = 300 * time.Millisecond // from an alarm through the ledger, a rule and an action to its remedy
 )
 
-// Fate is what an attempt does.
+// Fate describes the simulated duration and outcome of an attempt.
 type Fate struct {
 	Takes   time.Duration
 	Fails   bool
-	Refuses bool // the worker gives it back, and may get it again
-	Raises  bool // it is the call of a Python pool that raises an exception
-	Hangs   bool // it ends only after Takes, as by a run timeout, unless it is restarted
+	Refuses bool // the worker refuses the job, and may be assigned it again
+	Raises  bool // the attempt is a Python pool call that raises an exception
+	Hangs   bool // the attempt hangs until it is restarted or Takes elapses, as with a run timeout
 }
 
 // Config describes a fleet and its faults.
 type Config struct {
 	Workers  int // named w0, w1, …
-	Slots    int // of each; 0 means 2
-	GPUs     int // of each
+	Slots    int // slots per worker; 0 means 2
+	GPUs     int // GPUs per worker
 	Remedies bool
 	Analyzer bool          // run the analyzer too, which is slow
-	Tick     time.Duration // between two looks at the running jobs
+	Tick     time.Duration // interval between checks of the running jobs
 	Seed     uint64
-	// Fate decides an attempt of a job on a worker.
+	// Fate returns the simulated duration and outcome of running job j on the given worker.
 	Fate func(w *World, j *entropy.Job, worker entropy.WorkerID) Fate
 }
 
@@ -56,7 +56,7 @@ type World struct {
 	Applied   map[string]int // remedies, by command
 	Refused   int            // remedies that a guard refused
 	Refunds   int
-	Attempts  map[entropy.WorkerID]int // that have ended
+	Attempts  map[entropy.WorkerID]int // number of finished attempts, by worker
 	Hung      int
 	Restarted []time.Duration // how long each hung attempt ran until it was restarted
 
@@ -66,7 +66,7 @@ type World struct {
 	jobs     map[entropy.JobID]*entropy.Job
 	failed   int
 	workers  map[entropy.WorkerID]*entropy.Worker
-	claims   []entropy.WorkerID // in the order in which they ask
+	claims   []entropy.WorkerID // workers in the order in which they ask for jobs
 	plan     *planner.Planner
 	monitor  *peers.Monitor
 	rules    *rule.Engine
@@ -78,7 +78,7 @@ type World struct {
 // Alarm is an alarm as it was first raised.
 type Alarm struct {
 	Channel, Entity, Why string
-	Attempts             int // that its worker had ended
+	Attempts             int // number of attempts that the worker had finished when the alarm was raised
 }
 
 var epoch = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -106,7 +106,7 @@ func New(conf Config) *World {
 	return w
 }
 
-// must ends the simulation if a real component refuses what cannot be refused.
+// must aborts the simulation if err is not nil. It is for calls to real components that should never fail.
 func must(err error) {
 	if err != nil {
 		panic(fmt.Sprintf("healsim: %v", err))
@@ -190,7 +190,7 @@ func (w *World) setWorker(x *entropy.Worker) {
 	w.monitor.Worker(x, w.now)
 }
 
-// command has a job decide, and tells everybody what became of it.
+// command applies a command to a job's state machine, and passes the resulting change to the other components.
 func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
 	j := w.jobs[id]
 	if j == nil {
@@ -215,7 +215,7 @@ func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
 	if j.State.Terminal() {
 		delete(w.jobs, id)
 	} else if j.State == entropy.Retrying {
-		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // a refund arms a second timer
+		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // may fail, because a refunded failure sets a second timer
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func (w *World) observe(id entropy.JobID, event *entropy.JobEvent) {
 	}
 }
 
-// match gives jobs to the workers that ask. One that got some asks last next time.
+// match assigns jobs to the workers in turn. A worker that receives jobs moves to the end of the order for the next call.
 func (w *World) match() {
 	w.plan.SetBrakes(w.monitor.Brakes())
 	for _, id := range slices.Clone(w.claims) {
@@ -284,7 +284,7 @@ func (w *World) complete(c entropy.Completion, worker entropy.WorkerID) {
 	}
 }
 
-// react carries out what the comparison has decided, as package healing does.
+// react applies the restrictions, refunds and alarms that the peer comparison has produced, as package healing does.
 func (w *World) react() {
 	for w.monitor.Pending() {
 		out := w.monitor.Take()
@@ -292,7 +292,7 @@ func (w *World) react() {
 			w.restrict(c.Worker, c.Restriction, false)
 		}
 		for _, r := range out.Refunds {
-			_ = w.command(r.Job, entropy.RefundFailure{AssignmentID: r.Assignment}) // it may have ended
+			_ = w.command(r.Job, entropy.RefundFailure{AssignmentID: r.Assignment}) // the job may have ended
 		}
 		for _, e := range out.Events {
 			var d entropy.DeviationAttrs

@@ -75,7 +75,7 @@ func (f *Fleet) Run(length time.Duration, seed uint64) Estimate {
 	return e
 }
 
-// longPoll is how often a worker renews one of its two open requests.
+// longPoll is the interval at which a worker renews one of its two long-poll requests.
 const longPoll = 15 * time.Second
 
 // shard is one control plane in virtual time.
@@ -84,7 +84,7 @@ type shard struct {
 	chance  *rand.Rand
 	now     time.Duration
 	due     minheap.Heap[step]
-	cores   []time.Duration // when each is free
+	cores   []time.Duration // the time at which each core becomes free
 	used    time.Duration
 	waiting []func() // callbacks waiting for the next commit
 	writing bool
@@ -93,7 +93,7 @@ type shard struct {
 
 func (s *shard) after(d time.Duration, do func()) { s.due.Push(step{s.now + d, do}) }
 
-// compute takes the processor that is free first, and returns how long until the work is done.
+// compute schedules the given amount of CPU time on the first core to become free, and returns the delay until it completes.
 func (s *shard) compute(work time.Duration) time.Duration {
 	i := slices.Index(s.cores, slices.Min(s.cores))
 	s.cores[i] = max(s.cores[i], s.now) + work
@@ -111,7 +111,7 @@ func (s *shard) repeat(every time.Duration) {
 	s.after(time.Duration(s.chance.Int64N(int64(every))), call)
 }
 
-// record simulates a call that journals one event, and calls then once it is durable.
+// record simulates a call that journals one event, and runs the callback once the event is durable.
 func (s *shard) record(then func()) {
 	s.after(s.compute(s.Call+s.Event), func() {
 		if s.waiting = append(s.waiting, then); !s.writing {
