@@ -30,8 +30,8 @@ type ClientConfig struct {
 	// Standbys, if set, returns additional URLs, such as those that OnStandbys saved. It is called whenever the client
 	// chooses a server. URLs that cannot be authenticated as strongly as Server are ignored.
 	Standbys func() []string
-	// OnStandbys, when set, is called with the URLs that the client has learned: after the
-	// first answer, and whenever they may have changed. Neither function may call the client.
+	// OnStandbys, when set, is called with the URLs that the client has learned: after the first answer, and whenever
+	// they may have changed. Neither Standbys nor OnStandbys may call the client.
 	OnStandbys func(servers []string)
 	// Token is the credential sent with every call, such as an admin token or a worker's join token. It may be empty if
 	// WorkerKey is set. If it is a [Ticket], its CA pin and cluster ID authenticate the server unless RootCAs, CAPin

@@ -107,7 +107,7 @@ func (c *Client) Login(ctx context.Context) (LoginCode, error) {
 // proxy verifies the server as the client does and follows a failover. It does not add the client's credential.
 func (c *Client) Proxy() http.Handler {
 	proxy := c.reverseProxy()
-	var checked atomic.Int64 // the second in which the client last looked for its server
+	var checked atomic.Int64 // Unix time, in seconds, at which the client last rechecked its server
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Recheck the server each second: browser requests have no timeout, so they would not reveal a hung server.
 		if now := time.Now().Unix(); checked.Swap(now) != now {

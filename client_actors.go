@@ -14,9 +14,9 @@ var (
 	_ StateService = (*Client)(nil)
 )
 
-// Actor returns the job whose token the client presents, or "" if it presents another kind.
+// Actor returns the ID of the job whose token the client uses, or "" if the token is not a job token.
 func (c *Client) Actor() JobID {
-	const suffix = 1 + 43 + 1 + 8 // _SECRET_SUM
+	const suffix = 1 + 43 + 1 + 8 // length of the "_SECRET_SUM" that follows the job ID
 	id, ok := strings.CutPrefix(c.conf.Token, "ent_"+string(RoleJob)+"_")
 	if !ok || len(id) <= suffix {
 		return ""
@@ -64,7 +64,7 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	m.Wait = min(m.Wait, MaxWait)
 	setWait(q, m.Wait)
 	header := http.Header{}
-	if m.Timeout != nil { // earlier releases refuse an unknown parameter
+	if m.Timeout != nil { // use a header, because older releases reject unknown query parameters
 		timeout := max(*m.Timeout, 0).String()
 		if m.Final {
 			timeout += ";final"

@@ -37,7 +37,7 @@ func (c *Client) OpenArtifactAt(ctx context.Context, id JobID, name string, offs
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode != http.StatusPartialContent { // a proxy has dropped the header
+	if resp.StatusCode != http.StatusPartialContent { // a proxy dropped the Range header, so skip to the offset here
 		if _, err := io.CopyN(io.Discard, resp.Body, offset); err != nil {
 			resp.Body.Close()
 			return nil, err

@@ -43,10 +43,10 @@ type call struct {
 	repeatable   bool          // the call is idempotent, so the transport may resend it after a stale connection
 }
 
-// encodedBody is the body of a call that is valid JSON already.
+// encodedBody is a request body that is already encoded as JSON.
 type encodedBody []byte
 
-// encodedList appends items as a JSON array to the object prefix start, and closes the object.
+// encodedList completes the unfinished JSON object in start: it appends items as an array, and then the closing brace.
 func encodedList(start string, items []json.RawMessage) encodedBody {
 	b := bytes.NewBufferString(start + "[")
 	for i, item := range items {
@@ -65,7 +65,8 @@ func (q *call) encode() ([]byte, error) {
 	return json.Marshal(q.body)
 }
 
-// dropTimes removes [Tree.Times] from the body if an older control plane has refused it, and reports whether it did.
+// dropTimes removes [Tree.Times] from the request body if the error shows that an older control plane rejected that
+// field. It reports whether the body changed.
 func (q *call) dropTimes(refusal error) bool {
 	if ErrorCode(refusal) != CodeInvalid || !strings.Contains(refusal.Error(), ".times: there is no such field") {
 		return false
@@ -269,8 +270,8 @@ func parseServer(s string) (*url.URL, error) {
 	return u, nil
 }
 
-// escapeZone writes the network interface in an address such as [fe80::1%eth0]:7600 as a URL
-// needs it (RFC 6874), unless it is written so already.
+// escapeZone percent-encodes the IPv6 zone in an address such as [fe80::1%eth0]:7600 for use in a URL (RFC 6874),
+// unless it is already encoded.
 func escapeZone(s string) string {
 	before, zone, ok := strings.Cut(s, "%")
 	if !ok || !strings.Contains(before, "[") || strings.Contains(before, "]") || strings.HasPrefix(zone, "25") && !strings.HasPrefix(zone, "25]") {
@@ -279,7 +280,7 @@ func escapeZone(s string) string {
 	return before + "%25" + zone
 }
 
-// lacksZone reports whether host is a link-local IPv6 address that names no network interface.
+// lacksZone reports whether host is a link-local IPv6 address without a zone (a network interface name).
 func lacksZone(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return err == nil && a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() && a.Zone() == ""
@@ -301,7 +302,7 @@ const HeaderEpoch = "Entropy-Epoch"
 // HeaderPosition carries the journal's durable [Position] on every response to an authenticated caller.
 const HeaderPosition = "Entropy-Position"
 
-// sendEpoch adds the newest position that was seen to a request.
+// sendEpoch sets a request's [HeaderEpoch] to the latest journal position that the client has seen.
 func (c *Client) sendEpoch(req *http.Request) {
 	c.seenMu.Lock()
 	pos := c.seen

@@ -65,8 +65,8 @@ func (r *reachCheck) begin(planes string) bool {
 	return true
 }
 
-// reachesStandby reports whether any other address of the client leads to a standby. Behind NAT, that is
-// a configured address and not the announced one.
+// reachesStandby reports whether the client can reach a standby at any known address other than the one in use. Behind
+// NAT, a configured address may work where the announced one does not.
 func (c *Client) reachesStandby(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()

@@ -21,7 +21,7 @@ type announcement struct {
 	mu      sync.Mutex
 	from    *url.URL // the server that sent it
 	header  string
-	servers []string // the URLs that the client took from it
+	servers []string // the server URLs derived from the header
 }
 
 // Servers returns all URLs at which the client looks for its control plane: the one in use, those
@@ -33,13 +33,13 @@ func (c *Client) Servers() (servers []string) {
 	return servers
 }
 
-// candidates returns the servers to choose from, in order of preference. The first is current.
+// candidates returns the servers to choose from, in order of preference. The server in use comes first.
 func (c *Client) candidates(current *url.URL) []*url.URL {
 	c.announced.mu.Lock()
 	standbys := c.standbys()
 	c.announced.mu.Unlock()
 	all := []*url.URL{current}
-	if len(c.servers) == 1 && len(standbys) == 0 { // SetServer replaces a single address
+	if len(c.servers) == 1 && len(standbys) == 0 { // omit a lone configured address, which SetServer may have replaced
 		return all
 	}
 	for _, u := range slices.Concat(c.servers, standbys) {
@@ -54,7 +54,8 @@ func containsURL(list []*url.URL, u *url.URL) bool {
 	return slices.ContainsFunc(list, func(v *url.URL) bool { return *v == *u })
 }
 
-// standbys returns the announced and the remembered servers. The caller holds announced.mu.
+// standbys returns the servers that the control plane announced and those from ClientConfig.Standbys. The caller holds
+// announced.mu.
 func (c *Client) standbys() []*url.URL {
 	all := c.verifiable(c.announced.servers)
 	if c.conf.Standbys != nil && !c.conf.ServerOnly {
@@ -66,7 +67,7 @@ func (c *Client) standbys() []*url.URL {
 // verifiable returns the servers that the client can authenticate as strongly as the configured one before it sends a
 // credential. Plain HTTP has no authentication, so it is accepted only if both addresses are on loopback.
 func (c *Client) verifiable(servers []string) (urls []*url.URL) {
-	if c.conf.CAPin != "" && c.conf.ClusterID == "" { // at an IP address, any certificate of that CA would pass
+	if c.conf.CAPin != "" && c.conf.ClusterID == "" { // without a cluster ID, any certificate from the CA would be accepted at an IP address
 		return nil
 	}
 	configured := c.servers[0]
@@ -86,7 +87,7 @@ func (c *Client) verifiable(servers []string) (urls []*url.URL) {
 func (c *Client) learn(req *http.Request, resp *http.Response) {
 	from, header := c.base(), resp.Header.Get(HeaderPlanes)
 	if c.conf.ServerOnly || resp.Header.Get(HeaderPosition) == "" || req.URL.Host != from.Host {
-		return // only the server in use announces, and only after it has accepted the credential
+		return // accept announcements only from the server in use, and only if it accepted the credential
 	}
 	a := &c.announced
 	a.mu.Lock()
@@ -107,14 +108,14 @@ func (c *Client) learn(req *http.Request, resp *http.Response) {
 	}
 }
 
-// announcedURLs reads the [HeaderPlanes] of a server.
+// announcedURLs converts the addresses in a server's [HeaderPlanes] to URLs.
 func announcedURLs(from *url.URL, header string) (servers []string) {
 	addresses := strings.Fields(header)
 	if from.Scheme == "http" && !slices.ContainsFunc(addresses, func(a string) bool { return strings.HasSuffix(a, ":"+from.Port()) }) {
 		return nil // the port is forwarded, so these are the loopback addresses of another host
 	}
 	for _, address := range addresses {
-		if !strings.ContainsAny(address, "%/,") { // a zone names a network interface of another host
+		if !strings.ContainsAny(address, "%/,") { // skip IPv6 zones, which refer to another host's network interfaces
 			servers = append(servers, from.Scheme+"://"+address)
 		}
 	}

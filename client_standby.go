@@ -16,11 +16,11 @@ import (
 const (
 	// locateTimeout bounds the wait for the first response when probing several servers.
 	locateTimeout = 5 * time.Second
-	// locateGrace bounds the wait for the others after that: a dead host never answers.
+	// locateGrace limits the wait for the remaining servers after the first response, because a dead host never answers.
 	locateGrace = 250 * time.Millisecond
 )
 
-// baseURLs reads the addresses of the control plane and its standbys.
+// baseURLs parses the configured addresses of the control plane and its standbys.
 func (c *ClientConfig) baseURLs() (servers []*url.URL, err error) {
 	for server := range strings.SplitSeq(c.Server, ",") {
 		base, err := c.baseURL(strings.TrimSpace(server))
@@ -93,13 +93,13 @@ func (c *Client) locate(ctx context.Context) {
 	c.located.Store(ctx.Err() == nil) // if ctx expired, as at a hung server, the search must be repeated
 }
 
-// probe asks a server for its health, without a credential. The epoch is 0 if it gave none.
+// probe asks a server for its health, without a credential. The returned epoch is 0 if the response has none.
 func (c *Client) probe(ctx context.Context, server *url.URL) (status int, epoch uint64, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.JoinPath("healthz").String(), nil)
 	if err != nil {
 		return 0, 0, err
 	}
-	req.Header.Set("User-Agent", "entropy") // the control plane recognizes earlier releases by Go's default
+	req.Header.Set("User-Agent", "entropy") // the control plane takes Go's default User-Agent to mean an older client
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return 0, 0, err

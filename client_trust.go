@@ -54,7 +54,7 @@ type caPin struct {
 	servers  []*url.URL
 }
 
-// newPin returns the pin of a configuration; nil when it has none.
+// newPin returns the CA pin that conf specifies, or nil if it specifies none.
 func newPin(conf ClientConfig, servers []*url.URL) (*caPin, error) {
 	if conf.CAPin == "" {
 		return nil, nil
@@ -244,7 +244,7 @@ func (s *signer) rewinder(r io.Reader) func() error {
 		return nil
 	}
 	start, err := at.Seek(0, io.SeekCurrent)
-	if err != nil { // a pipe
+	if err != nil { // r cannot seek after all, as with a pipe
 		return nil
 	}
 	return func() error {
@@ -253,7 +253,7 @@ func (s *signer) rewinder(r io.Reader) func() error {
 	}
 }
 
-// rewind makes the body of a request readable from its beginning, if it can.
+// rewind resets a request's body to its beginning, and reports whether that was possible.
 func rewind(req *http.Request) bool {
 	if req.Body == nil || req.Body == http.NoBody {
 		return true

@@ -53,8 +53,8 @@ func (s *System) Witness(worker entropy.WorkerID, dead bool) { s.registry.Witnes
 // SetGossip sets the gossip settings that workers get when they register.
 func (s *System) SetGossip(g entropy.Gossip) { s.gossip.Store(&g) }
 
-// RegisterLocal is Register for the worker in the control plane's own process. That worker
-// cannot be a copy, and its previous boot ended with the control plane's.
+// RegisterLocal is like Register, but for the worker in the control plane's own process. That worker cannot be a clone,
+// and its previous process is known to have ended together with the control plane.
 func (s *System) RegisterLocal(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
 	return s.register(ctx, &fleet.Register{Registration: r, Local: true})
 }
@@ -73,7 +73,7 @@ func (s *System) isSuccessor(ctx context.Context, id entropy.WorkerID, keyHash s
 	return err == nil && ok && e.KeyHash == keyHash && !e.Revoked, err
 }
 
-// conditionAlarms reports what a worker has found wrong with its machine.
+// conditionAlarms returns alarms for the problems that a worker has reported about its machine.
 func conditionAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 	if w.State != entropy.WorkerAlive {
 		return nil

@@ -81,7 +81,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	return reply, err
 }
 
-// addLeaseTTLs tells a worker that registers how long the leases of its running assignments last.
+// addLeaseTTLs adds the lease TTL of each running assignment to the verdicts for a registering worker.
 func (s *System) addLeaseTTLs(ctx context.Context, inventory []entropy.Held, verdicts []entropy.HeldVerdict) error {
 	held := make(map[entropy.AssignmentID]entropy.Held, len(inventory))
 	for _, h := range inventory {
@@ -102,7 +102,7 @@ func (s *System) addLeaseTTLs(ctx context.Context, inventory []entropy.Held, ver
 	return nil
 }
 
-// answer awaits a session's answer of type T.
+// answer waits for a worker session's reply to q, and returns it as a T.
 func answer[T any](ctx context.Context, q es.Question) (out T, err error) {
 	v, err := q.Await(ctx)
 	if err != nil {
@@ -253,7 +253,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 		}
 	}
 	unpublished := s.content.StoreResults(ctx, r.Items, replies)
-	for i := range r.Items { // all at once, so that they share a commit
+	for i := range r.Items { // send all commands before waiting, so that they share a commit
 		if replies[i].Verdict == "" {
 			cmd := entropy.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
 			cmd.Attached = nil

@@ -85,7 +85,7 @@ func choose(all []row, wanted []string) ([]row, error) {
 	}), nil
 }
 
-// play starts a lab and times the scripts of some columns in it, row by row.
+// play starts a lab and, for each applicable row, times the scripts of the given columns in it.
 func (e *everyday) play(ctx context.Context, l lab, rows []row, far bool, columns ...string) error {
 	own := columns[len(columns)-1]
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.far != far || r.scripts[own] == "" })

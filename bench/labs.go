@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// shellLab has no servers.
+// shellLab is the lab for plain shell tools, which need no servers.
 type shellLab struct{}
 
 func (shellLab) start(context.Context, string) error { return nil }
@@ -27,7 +27,7 @@ type servers struct {
 
 func (s *servers) environment() []string { return s.env }
 
-// add starts a server and waits until a script succeeds.
+// add starts a server, and waits until the shell script in the argument ready succeeds.
 func (s *servers) add(ctx context.Context, dir, ready string, argv ...string) error {
 	one, err := serve(ctx, filepath.Join(dir, strconv.Itoa(len(s.running))+".log"), func() error {
 		_, err := shell(ctx, dir, s.env, ready)
@@ -58,7 +58,7 @@ func freeAddresses(n int) (all []string, err error) {
 	return all, nil
 }
 
-// slowFlushes runs a command and its children so that each flush takes 10 ms longer.
+// slowFlushes is a command prefix that adds 10 ms to each disk flush of a command and its children.
 const slowFlushes = "strace -f --seccomp-bpf -qq -o /dev/null -e signal=none -e trace=fsync,fdatasync,syncfs -e inject=fsync,fdatasync,syncfs:delay_exit=10000"
 
 // entropyLab is a control plane and a worker with default settings.
@@ -150,7 +150,7 @@ func copyLate(to io.WriteCloser, from io.Reader, delay time.Duration) {
 type daskLab struct{ servers }
 
 func (l *daskLab) start(ctx context.Context, dir string) error {
-	const python = "/usr/bin/python3" // the one that has Debian's packages
+	const python = "/usr/bin/python3" // the interpreter that sees Debian's Python packages
 	at, err := freeAddresses(1)
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ func processorTime() time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// server is a process that a peer needs.
+// server is a background process, such as a database, that a benchmarked system needs.
 type server struct{ cmd *exec.Cmd }
 
 // serve starts a process and waits until it is ready.
@@ -86,7 +86,7 @@ func poll(ctx context.Context, limit time.Duration, f func() error) error {
 	}
 }
 
-// found returns the newest program that a pattern matches.
+// found returns the last path, in lexical order, that matches a glob. That is normally the newest version of a program.
 func found(pattern string) (string, error) {
 	all, err := filepath.Glob(pattern)
 	if err != nil || len(all) == 0 {

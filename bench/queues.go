@@ -14,7 +14,7 @@ import (
 	"github.com/hibiken/asynq"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	_ "github.com/mattn/go-sqlite3" // the driver
+	_ "github.com/mattn/go-sqlite3" // registers the SQLite driver
 	"github.com/riverqueue/river"
 	"github.com/riverqueue/river/riverdriver/riverpgxv5"
 	"github.com/riverqueue/river/rivermigrate"
@@ -23,7 +23,7 @@ import (
 // waitFor is the timeout of a round.
 const waitFor = 10 * time.Minute
 
-// riverPeer is River with its fastest insert, on a PostgreSQL of its own.
+// riverPeer benchmarks the River job queue with its fastest insert method, on a dedicated PostgreSQL server.
 type riverPeer struct {
 	postgres *server
 	pool     *pgxpool.Pool
@@ -123,7 +123,7 @@ func (p *riverPeer) stop() {
 	p.postgres.stop()
 }
 
-// asynqPeer is asynq on a Redis that writes each change to the disk.
+// asynqPeer benchmarks the asynq job queue on a Redis server that writes every change to disk.
 type asynqPeer struct {
 	redis  *server
 	client *asynq.Client
@@ -214,7 +214,7 @@ func (p *sqlitePeer) run(ctx context.Context, n int) error {
 	return nil
 }
 
-// write runs a statement for each of some jobs, in one transaction.
+// write executes stmt once for each job ID in [from, to), in one transaction.
 func (p *sqlitePeer) write(ctx context.Context, stmt string, from, to int) error {
 	tx, err := p.db.BeginTx(ctx, nil)
 	if err != nil {

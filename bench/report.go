@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// result is the median round of a peer.
+// result holds the median measurements of one peer.
 type result struct {
 	round
 	name  string
@@ -29,7 +29,7 @@ func (c *contest) results(done map[string][]round) (all []result) {
 	return all
 }
 
-// table writes the medians.
+// table formats the peers' median results as a table.
 func table(all []contest, done map[string][]round) string {
 	var b strings.Builder
 	b.WriteString("| work | by | a second | ratio | processor time of each |\n|---|---|--:|--:|--:|\n")
@@ -48,7 +48,7 @@ func table(all []contest, done map[string][]round) string {
 	return b.String() + "\n"
 }
 
-// plot draws a bar for each peer, as SVG. A bar that is far longer than its base's ends in an arrow.
+// plot draws a bar for each peer, as SVG. A bar that is far longer than the baseline's ends in an arrow.
 func plot(all []contest, done map[string][]round) string {
 	const line, left, unit, longest = 24, 320, 240, 1.5
 	var b strings.Builder

@@ -29,7 +29,7 @@ func playInChild(ctx context.Context, name string, jobs int) (r round, err error
 
 // playRound is the main function of a round's child process. It prints the measurements.
 func playRound(name, count string) int {
-	jobs, _ := strconv.Atoi(count) // from playInChild
+	jobs, _ := strconv.Atoi(count) // playInChild passes a valid number
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	r, err := round{}, errors.New("no such peer")

@@ -104,7 +104,7 @@ func slurmArray(command string) string {
 	return "sbatch --array=1-$N --wrap='" + command + `'; while [ -n "$(squeue -h -t PD,R,CG)" ]; do sleep .05; done; [ $(ls slurm-*.out | wc -l) = $N ]`
 }
 
-// daskArray runs the command that follows $N times, and gathers its output.
+// daskArray is a script prefix that runs the command appended to it $N times on Dask, and gathers the output.
 const daskArray = `$DASK_PYTHON -c '
 import distributed, os, subprocess, sys
 command, here = sys.argv[1:], os.getcwd()

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// slurmPeer is a Slurm of one node with a CPU for each slot, on loopback.
+// slurmPeer benchmarks a single-node Slurm cluster on loopback, with one CPU for each slot.
 type slurmPeer struct {
 	servers []*server
 	env     []string

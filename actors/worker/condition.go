@@ -19,7 +19,7 @@ const (
 
 const defaultMinFree = 16 << 20
 
-// newChecks returns the node's health checks. The first one checks its directories.
+// newChecks returns the node's health checks. The first one checks the node's directories.
 func (n *Node) newChecks() []*condition.Watch {
 	var claimed int64
 	checks := []*condition.Watch{condition.NewWatch("its work directory", diskCheckInterval, func(_ context.Context, failing bool) string {
@@ -104,8 +104,8 @@ func (n *Node) recheck() {
 	}
 }
 
-// fit reports whether the node may start more jobs. It looks at the disk itself, because a start
-// that cannot be written to the spool would cost the job an attempt.
+// fit reports whether the node may start more jobs. It checks the disk directly instead of relying on the periodic
+// checks, because a start that cannot be written to the spool would cost the job an attempt.
 func (n *Node) fit() bool {
 	for i, c := range n.checks {
 		if reason, known := c.Reason(); reason != "" || !known && i > 0 {

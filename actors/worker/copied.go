@@ -15,12 +15,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// locationFile in a state directory holds the path at which an agent last used it.
+// locationFile is the file in a state directory that records the directory's path when an agent last used it.
 const locationFile = "location"
 
-// separateCopy keeps a copy of a state directory away from the jobs of an original on the same
-// host. The copied files name the original's processes, cgroups, containers and workspaces, which
-// a new supervisor would otherwise remove as its own leftovers. The caller holds the agent's lock.
+// separateCopy detects a state directory that was copied from another on the same host, and removes its job records.
+// Those records refer to the original's processes, cgroups, containers and workspaces, which a new supervisor would
+// otherwise remove as its own leftovers. The caller holds the agent's lock.
 func (n *Node) separateCopy() error {
 	state := n.conf.DataDir
 	file := filepath.Join(state, locationFile)
@@ -44,7 +44,7 @@ func (n *Node) separateCopy() error {
 	return nil
 }
 
-// otherDirectory reports whether original is a state directory, and not just another path of state.
+// otherDirectory reports whether the paths state and original lead to two different state directories.
 func otherDirectory(state, original string) bool {
 	ours, err := lockOrigin(state)
 	if err != nil {

@@ -21,7 +21,7 @@ const (
 	senders = 4
 	// uploaders is how many results may be uploading artifacts and logs.
 	uploaders = 8
-	// maxTracked bounds the results in memory; the rest waits in the spool.
+	// maxTracked limits the number of results held in memory. Further results wait in the spool.
 	maxTracked = 20_000
 	// maxReuploads is how many times a result's artifacts are uploaded again after the control plane rejects them.
 	maxReuploads = 3
@@ -32,7 +32,7 @@ type result struct {
 	ex        executor
 	exit      spool.Exit
 	replayed  bool           // delivery was delayed by an outage of the control plane or the agent
-	reuploads int            // how often its artifacts were asked for again
+	reuploads int            // how many times the control plane has asked for its artifacts again
 	missing   []string       // hashes to upload; nil means all
 	losses    []string       // notes about output and checkpoints that its last upload could not store
 	wait      *retry.Backoff // backoff after a "retry" verdict
@@ -42,9 +42,9 @@ type result struct {
 
 	// Guarded by outbox.mu.
 	withdrawn entropy.Reason     // why the control plane no longer needs the result, or ""
-	interrupt context.CancelFunc // ends its upload; nil before that begins
+	interrupt context.CancelFunc // cancels the result's upload; nil until the upload begins
 	successor int                // the latest attempt that has waited for this result; see awaitSuccess
-	answered  chan struct{}      // nil unless the successor waits
+	answered  chan struct{}      // closed to release that attempt; nil unless it is waiting
 }
 
 // outbox holds results from when they are read from the spool until they get a verdict.
@@ -52,7 +52,7 @@ type outbox struct {
 	ready   *queue[*result] // ready to report
 	uploads *queue[*result] // have files to upload first
 	stopped *queue[*result] // like uploads, but for canceled jobs, with a time limit
-	room    chan struct{}   // a token for each tracked result
+	room    chan struct{}   // semaphore with one token for each tracked result
 
 	mu      sync.Mutex
 	tracked map[entropy.AssignmentID]*result
@@ -143,7 +143,7 @@ func (o *outbox) route(r *result) {
 	}
 }
 
-// current reports whether r was not replaced meanwhile.
+// current reports whether r is still the latest result of its assignment.
 func (o *outbox) current(r *result) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -183,7 +183,7 @@ func (r *result) releaseSuccessor() {
 	}
 }
 
-// remove forgets results that were decided or replaced.
+// remove drops results that have received a verdict or were replaced.
 func (o *outbox) remove(rs []*result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -227,7 +227,7 @@ func (o *outbox) counts() (tracked, parked int) {
 	return len(o.tracked), len(o.parked)
 }
 
-// pump takes exits from an executor's spool into the outbox, in order.
+// pump copies job exits, in order, from an executor's spool into the outbox.
 func (n *Node) pump(ctx context.Context, ex executor) {
 	after, wait := uint64(0), newBackoff()
 	for ctx.Err() == nil {
@@ -276,7 +276,7 @@ func gatherFor(exits, running int) time.Duration {
 	return min(time.Duration(running)*forEach, most)
 }
 
-// send reports the batches that take returns, until the session ends.
+// send reports results to the control plane until the session ends. It calls the function take to get each batch.
 func (s *session) send(take func(context.Context, int) []*result) {
 	wait := newBackoff()
 	for {
@@ -294,8 +294,8 @@ func (s *session) send(take func(context.Context, int) []*result) {
 	}
 }
 
-// complete reports a batch and acts on the answers. It returns those results
-// that must be reported again.
+// complete reports a batch of results to the control plane and handles the verdicts. It returns the results that must
+// be reported again.
 func (s *session) complete(batch []*result) (again []*result) {
 	if len(batch) == 0 {
 		return nil
@@ -306,7 +306,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 		items[i] = r.exit.Completion
 		items[i].Attached = r.attached
 		items[i].Decisive = items[i].Decisive && s.reg.Grants                // a control plane without grants refuses the field
-		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count a loss
+		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count the attempt as lost
 			items[i].Reason = entropy.ReasonPreempt
 		}
 		if u := items[i].Usage; u != nil && !s.reg.Samples { // an older control plane refuses these fields
@@ -337,7 +337,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 		s.undecided(r, reply)
 	}
 	again = s.decide(decided, verdicts)
-	for _, r := range byID { // not answered
+	for _, r := range byID { // the reply had no verdict for these results
 		r.replayed = true
 		again = append(again, r)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// evacuateInterval is how often an unfinished evacuation looks at its jobs.
+// evacuateInterval is how often the node checks its jobs during an evacuation.
 const evacuateInterval = 100 * time.Millisecond
 
 // evacuator is the state of the node's evacuation. It needs no session, so it also works while
@@ -36,7 +36,7 @@ type evacuator struct {
 	published evacuation.Report
 }
 
-// evacuee is one assignment in an evacuation.
+// evacuee tracks the progress of one assignment during an evacuation.
 type evacuee struct {
 	entropy.EvacuatedJob
 	shards   bool
@@ -48,7 +48,7 @@ type evacuee struct {
 	early    bool // it had ended before the evacuation, so its result may have been delivered unnoticed
 }
 
-// jobDelivery is a result that the control plane has decided on.
+// jobDelivery describes a job's result that was delivered and has received its verdict.
 type jobDelivery struct {
 	completion entropy.Completion
 	verdict    entropy.Verdict
@@ -62,7 +62,8 @@ func (e *evacuator) current() *entropy.Evacuation {
 	return e.report
 }
 
-// noteDelivery records a decided result during an evacuation, before the spool forgets it.
+// noteDelivery records a result and its verdict for the evacuation report, before the result is removed from the spool.
+// It does nothing unless an evacuation is in progress.
 func (n *Node) noteDelivery(r *result, verdict entropy.Verdict) {
 	if !n.triggers.active() {
 		return
@@ -115,7 +116,7 @@ func (n *Node) endEvacuation() {
 	n.log.Info("the evacuation has ended")
 }
 
-// advanceEvacuation looks at every assignment once, and reports whether the evacuation is done.
+// advanceEvacuation takes the next evacuation step for each assignment, and reports whether the evacuation is done.
 func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	e := &n.evac
 	first := e.id == ""
@@ -129,7 +130,7 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	idle := n.slots.used() == 0 // read first: an assignment that leaves its slot stays in the inventory until its verdict
+	idle := n.slots.used() == 0 // read before the inventory, which still lists an assignment that leaves its slot meanwhile
 	held, err := n.inventory(ctx)
 	if err != nil {
 		n.log.Debug("the evacuation cannot list the jobs yet", slog.Any("error", err))
@@ -183,7 +184,7 @@ func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d dem
 	}
 	j.State = entropy.EvacuatedRunning
 	terms, known := n.slots.terms(h.AssignmentID)
-	if !known && j.Detail != "" { // it has just left its slot, or was described before
+	if !known && j.Detail != "" { // keep the earlier description; the job may have just left its slot
 		return 0
 	}
 	j.saves, j.shards = terms.Saves, terms.Shards
@@ -284,7 +285,7 @@ func (j *evacuee) conclude(d *jobDelivery) {
 	}
 }
 
-// publishEvacuation makes a changed report known to the control plane and to local commands.
+// publishEvacuation publishes the evacuation report, if it has changed, to the control plane and to local commands.
 func (n *Node) publishEvacuation(d demands, done bool) {
 	e := &n.evac
 	report := &entropy.Evacuation{ID: e.id, Order: d.order, Local: d.local, Done: done}

@@ -18,10 +18,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// triggerInterval is how often power supplies and local requests are read.
+// triggerInterval is how often the node polls its power supplies and checks for local evacuation requests.
 const triggerInterval = time.Second
 
-// byOperator names the trigger that the control plane sends. All others are local.
+// byOperator is the name of the trigger for an operator's evacuation request, which comes from the control plane. All
+// other triggers are local to the worker.
 const byOperator = "operator"
 
 // Power selects the power supplies to monitor; a loss of power evacuates the node. The zero value monitors none.
@@ -86,7 +87,7 @@ func (t *triggers) active() bool {
 	return len(t.demands) > 0
 }
 
-// set replaces a trigger's demand; one without a reason ends it. The caller holds mu.
+// set replaces a trigger's evacuation request with d. If d has no reason, the request is withdrawn. The caller holds mu.
 func (t *triggers) set(trigger string, d demand) {
 	old, had := t.demands[trigger]
 	switch {
@@ -156,7 +157,8 @@ func (t *triggers) warned() []string {
 	return slices.Sorted(maps.Values(t.warnings))
 }
 
-// openRequests reads the local evacuation requests before the first claim. It discards the previous shutdown's.
+// openRequests reads the local evacuation requests before the first claim. It discards any request left over from the
+// host's previous shutdown.
 func (n *Node) openRequests() {
 	if _, err := evacuation.Dir(n.conf.DataDir).End(evacuation.Shutdown); err != nil {
 		n.log.Warn("cannot remove the request of the last shutdown; it will expire", slog.Any("error", err))

@@ -56,7 +56,7 @@ func (n *Node) publishRules(ctx context.Context) {
 	}
 }
 
-// publishContact makes the outcome of a registration or heartbeat known to [Examine], if it has changed.
+// publishContact stores the outcome of the latest registration or heartbeat, if it has changed, so that [Examine] can report it.
 func (n *Node) publishContact(ctx context.Context, err error) {
 	message := ""
 	if err != nil {

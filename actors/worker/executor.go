@@ -21,16 +21,17 @@ type executor interface {
 	start(context.Context, []supervisor.StartItem) ([]*entropy.Error, error)
 	// updateGrants adds or recalls grants, and reports which have started or were returned.
 	updateGrants(context.Context, grantOrder) (grantqueue.Report, error)
-	// stop asks assignments to end: TERM, grace, KILL. Unknown ones are ignored.
+	// stop stops assignments with TERM and, after the grace period, KILL. It ignores unknown assignments.
 	stop(context.Context, []entropy.StopDirective) error
 	// renew extends the trust deadline of assignments.
 	renew(context.Context, []entropy.AssignmentID, time.Duration) error
 	// held returns all started assignments that have no verdict yet. It fails if the executor is unresponsive.
 	held(context.Context) ([]entropy.Held, error)
-	// gatherExits waits for durable exits with a sequence number greater than after. After the first, it may wait up to
-	// delay for more.
+	// gatherExits waits for durable exits whose sequence number exceeds the argument after. Once there is one, it may
+	// wait up to delay for more.
 	gatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error)
-	// ends waits for exits with a sequence number greater than after, durable or not, and also returns the last number.
+	// ends waits for exits, durable or not, whose sequence number exceeds the argument after. It returns their
+	// assignments and the last sequence number.
 	ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error)
 	// amend replaces an exit; gatherExits then returns the new one.
 	amend(context.Context, spool.Exit) error

@@ -101,7 +101,7 @@ func (f *fabric) bump() {
 	f.changed = make(chan struct{})
 }
 
-// enter applies the fault of a call. The caller does not hold mu.
+// enter applies any fault that is injected for the operation op. The caller must not hold mu.
 func (f *fabric) enter(op string) (fault, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -130,7 +130,7 @@ func answer[T any](x fault, v T) (T, error) {
 	return v, nil
 }
 
-// submit queues a job as attempt 1 of an assignment of the same name.
+// submit queues the first attempt of a job, and derives the job and assignment IDs from id.
 func (f *fabric) submit(id string, spec entropy.JobSpec) *fakeJob { return f.submitWith(id, spec) }
 
 func (f *fabric) submitWith(id string, spec entropy.JobSpec, gpus ...entropy.GPUShare) *fakeJob {
@@ -463,7 +463,7 @@ func (f *fabric) StageArtifacts(_ context.Context, _ entropy.JobID, a entropy.As
 	}
 }
 
-// splice places b at an offset, unless that leaves a gap.
+// splice writes b into the buffer have at offset, unless that would leave a gap.
 func splice(have, b []byte, offset int64) []byte {
 	if offset > int64(len(have)) || offset+int64(len(b)) <= int64(len(have)) {
 		return have

@@ -41,8 +41,8 @@ func (n *Node) forward(ctx context.Context, conn io.ReadWriteCloser, o *entropy.
 		WithHint("check that the program is running and listens on 127.0.0.1 or on all addresses")
 }
 
-// dialOwn connects to an address if only the given processes listen on it. Otherwise it returns
-// the socket of another process, or neither if nothing listens.
+// dialOwn connects to an address if only the processes in pids listen on it. If another process listens there, it
+// returns that process's socket instead. If nothing listens, all results are nil.
 func dialOwn(ctx context.Context, at netip.AddrPort, pids []int) (net.Conn, *listeners.Socket, error) {
 	before, err := listeners.At(at)
 	if err != nil || len(before) == 0 {

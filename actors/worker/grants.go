@@ -25,8 +25,8 @@ type grantOrder = grantqueue.Order[supervisor.StartItem]
 // recalls serializes the queuing of new grants with the control plane's recalls.
 type recalls struct {
 	mu      sync.Mutex
-	through uint64 // see entropy.Directives.Recall
-	newest  uint64 // the last claim that had grants
+	through uint64 // the highest claim number that was recalled; see entropy.Directives.Recall
+	newest  uint64 // the number of the last claim that received grants
 }
 
 // acceptsGrants reports whether the session's next claim may be answered with grants.
@@ -67,7 +67,7 @@ func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Dura
 			Grant: entropy.Grant{Pool: a.Grant.Pool, Slots: min(a.Grant.Slots, room)}, Job: s.n.startItem(a, halt{})})
 	}
 	for ex, items := range items {
-		if err := s.n.updateGrants(s.n.life, ex, grantOrder{Items: items}); err != nil { // a later inventory tells which have started
+		if err := s.n.updateGrants(s.n.life, ex, grantOrder{Items: items}); err != nil { // a later inventory shows which grants started
 			s.n.log.Warn("cannot pass granted jobs to the executor", slog.Any("error", err))
 		}
 	}
@@ -90,7 +90,8 @@ func (n *Node) pollGrants(ctx context.Context, recall bool) (err error) {
 	return err
 }
 
-// recall gives the waiting grants back to the control plane, once for each claim number in a recall directive.
+// recall returns the waiting grants to the control plane. The argument is the claim number from a recall directive; a
+// number that was already handled is ignored.
 func (s *session) recall(through uint64) {
 	s.recalls.mu.Lock()
 	defer s.recalls.mu.Unlock()

@@ -81,7 +81,7 @@ func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.
 	return reply, err
 }
 
-// recall returns when the worker has carried out a recall of the first claim.
+// recall recalls the grants of the first claim, and waits until the worker has applied that directive.
 func (g *granting) recall(t *testing.T) {
 	g.do(func() { g.version++ })
 	g.await(t, "the recall", func() bool { return g.obeyed == g.version })

@@ -37,7 +37,7 @@ type Run struct {
 	progress *atomic.Pointer[report]
 	dir      workspace.Dir
 	inputs   int
-	stdout   *workspace.Log // nil until asked for
+	stdout   *workspace.Log // nil until the first call to Stdout
 	stderr   *workspace.Log
 	maxLog   int64
 	logger   *slog.Logger
@@ -45,7 +45,7 @@ type Run struct {
 	checkpoint *entropy.CheckpointPolicy
 }
 
-// InputDir returns the directory of the job's inputs. It must not be changed.
+// InputDir returns the directory of the job's inputs. The handler must not modify its contents.
 func (r *Run) InputDir() string { return r.dir.InputsOrEmpty(r.inputs) }
 
 // ArtifactDir makes and returns a directory. Every file in it when the handler
@@ -55,9 +55,8 @@ func (r *Run) ArtifactDir() (string, error) {
 	return d.Artifacts(), err
 }
 
-// Stdout returns the job's standard output. It is capped; see Config.MaxLog.
-// Like Stderr and Logger it may be called from the handler's goroutine only;
-// what it returns may be used from any.
+// Stdout returns the job's standard output, whose size is limited by Config.MaxLog. Stdout, Stderr and Logger may be
+// called only from the handler's goroutine, but their results may be used from any goroutine.
 func (r *Run) Stdout() io.Writer { return r.stream(&r.stdout, workspace.Stdout) }
 
 // Stderr returns the job's standard error.
@@ -89,7 +88,8 @@ func (r *Run) Report(p entropy.Progress) {
 	r.progress.Store(next)
 }
 
-// report is a handler's newest progress. The count reveals a counter that has started over between two heartbeats.
+// report is a handler's latest progress and the number of times that it has changed. That number shows activity even if
+// the progress has returned to the same value between two heartbeats.
 type report struct {
 	entropy.Progress
 	changes int64

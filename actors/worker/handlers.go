@@ -38,7 +38,7 @@ type handlers struct {
 	runs    map[entropy.AssignmentID]*handlerRun
 	made    map[entropy.AssignmentID]bool // assignments that have a workspace; most need none
 	closing bool
-	idle    chan struct{} // closed once closing and nothing runs
+	idle    chan struct{} // closed when the executor is closing and no handler is running
 
 	ended *queue[spool.Exit]
 	life  context.Context // ends when the executor is closed
@@ -54,7 +54,7 @@ type handlerRun struct {
 	progress atomic.Pointer[report] // the handler's latest progress report
 }
 
-// Kill implements deadline.Target. A goroutine cannot be killed.
+// Kill implements deadline.Target. It cannot force the handler to stop, because a goroutine cannot be killed.
 func (r *handlerRun) Kill() {
 	r.h.conf.Logger.Warn("a handler is still running after its context was canceled; it keeps its slot until it returns",
 		slog.String("handler", r.item.Assignment.Spec.Handler), slog.String("job_id", string(r.item.Assignment.JobID)))
@@ -191,7 +191,7 @@ func (h *handlers) begin(it *supervisor.StartItem) {
 	go r.main()
 }
 
-// main runs the handler to its end.
+// main calls the handler and records its result.
 func (r *handlerRun) main() {
 	a := &r.item.Assignment
 	began := time.Now()
@@ -199,7 +199,7 @@ func (r *handlerRun) main() {
 	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
 		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(),
 		maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
-	defer r.finish(run, &x, began) // also if the handler calls runtime.Goexit
+	defer r.finish(run, &x, began) // runs even if the handler calls runtime.Goexit
 	if r.item.Broken != "" {
 		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.item.Broken)
 		if r.item.Stopped != "" {
@@ -222,7 +222,7 @@ func (r *handlerRun) finish(run *Run, x *spool.Exit, began time.Time) {
 	r.h.ended.put(*x)
 }
 
-// describe completes the exit with the output and the files that the handler left.
+// describe adds the handler's output and artifacts to its exit record.
 func (r *handlerRun) describe(run *Run, x *spool.Exit) {
 	c, spec := &x.Completion, &r.item.Assignment.Spec
 	if run.stdout != nil {
@@ -239,7 +239,7 @@ func (r *handlerRun) describe(run *Run, x *spool.Exit) {
 		}
 	}
 	if len(spec.Artifacts) == 0 && !r.h.hasWorkspace(run.AssignmentID) {
-		return // it never asked for a directory
+		return // the handler never requested a directory, so it has no artifacts
 	}
 	if err := workspace.Gather(context.Background(), x, spec, workspace.Wanted{Workdir: run.dir.Scratch(), Artifacts: run.dir.Artifacts()}); err != nil {
 		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(err.Error()), nil
@@ -283,7 +283,7 @@ func (h *handlers) spoolExits(xs []spool.Exit) {
 		select {
 		case <-time.After(time.Second): // poll for free space
 		case <-h.life.Done():
-			return // the starts are in the spool: the next process reports them
+			return // the starts are in the spool, so the next process will report these runs
 		}
 	}
 }

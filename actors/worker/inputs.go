@@ -81,8 +81,7 @@ type inputPlace struct {
 	own  bool // make every file writable, regardless of its original mode
 }
 
-// fetchInput copies one input from the cache. It is a copy and not a link, since
-// the job may change what it gets.
+// fetchInput copies one input from the cache. It does not use a link, because the job may modify the file.
 func (n *Node) fetchInput(ctx context.Context, places []inputPlace, in *entropy.Input) error {
 	if !entropy.LocalPath(in.Path) {
 		return entropy.Errorf(entropy.CodeInvalid, "%q is not a relative path", in.Path)

@@ -37,10 +37,11 @@ func (r *remote) trees() bool {
 func (r *remote) packages() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.client == nil || r.client.Hello().Packages // a supervisor that starts later is of this release
+	return r.client == nil || r.client.Hello().Packages // a supervisor that is started later will run this release
 }
 
-// mounts reports whether the supervisor is to mount the job's files. A container runtime may not see its mounts.
+// mounts reports whether the supervisor should mount the job's files instead of copying them. Container jobs are
+// excluded, because a container runtime may not see the supervisor's mounts.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
 	files, size := len(spec.Inputs), int64(0)
 	for i := range spec.Inputs {
@@ -145,7 +146,7 @@ func (n *Node) jobResults(ctx context.Context, a *entropy.Assignment) (entropy.J
 	return service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 }
 
-// fetchInputLayer returns one layer with a job's input files, input trees and the results that it takes.
+// fetchInputLayer returns one layer with a job's input files, input trees and any results of other jobs that it uses as inputs.
 func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
 	var m tree.Manifest
 	m.AddInputs(a.Spec.Inputs)

@@ -28,7 +28,7 @@ func (l Limits) validate() error {
 	return nil
 }
 
-// of returns the limits for an assignment.
+// of returns the resource limits that apply to an assignment.
 func (l Limits) of(a *entropy.Assignment) supervisor.Limits {
 	if !l.On {
 		return supervisor.Limits{}

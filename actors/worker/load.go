@@ -54,7 +54,7 @@ func (s *session) gpuLoad() []entropy.GPULoad {
 	return found.Loads(readings)
 }
 
-// shareGPUs passes readings to the supervisor, which keeps the samples of jobs.
+// shareGPUs passes GPU readings to the supervisor, which adds them to the resource samples of running jobs.
 func (s *session) shareGPUs(readings map[string]entropy.GPUSample) {
 	if s.n.exec == nil {
 		return

@@ -59,7 +59,7 @@ func (s *session) takeMember(a entropy.Assignment) {
 	}
 	s.start([]entropy.Assignment{a}, stopped)
 	if a.Spec.Setup != nil {
-		retry.Wake(s.n.evac.news) // the other members wait for its next heartbeat
+		retry.Wake(s.n.evac.news) // send a heartbeat early, because the other members wait for it
 	}
 }
 
@@ -101,8 +101,8 @@ const (
 	lastPort  = 29_999
 )
 
-// place chooses the address at which the other members reach an assignment. It picks a free port, and keeps it from
-// other assignments while this one holds its slot.
+// place chooses the address at which the other members reach an assignment. It picks a free port, and reserves it for
+// as long as the assignment holds its slot.
 func (n *Node) place(a *entropy.Assignment) (entropy.MemberPlace, error) {
 	public := ""
 	if a.LaunchesFirst() {

@@ -11,11 +11,12 @@ import (
 // setupBeat is the heartbeat interval during a setup, so that the members of a job start close together.
 const setupBeat = time.Second
 
-// followSetups starts the members that the control plane has released, and notes whether a setup is under way.
+// followSetups starts the commands of the multi-node members listed in proceed, which were waiting for the other
+// members' setup. It also records whether any held assignment is still in its setup.
 func (s *session) followSetups(ctx context.Context, held []entropy.Held, proceed []entropy.AssignmentID) {
 	for _, h := range held {
 		s.settingUp = s.settingUp || h.Phase == entropy.PhaseSetup || h.Phase == entropy.PhaseReady
-		if h.Phase == entropy.PhaseReady && !s.reg.Samples { // an older control plane has taken over
+		if h.Phase == entropy.PhaseReady && !s.reg.Samples { // an older control plane would never tell the member to proceed
 			proceed = append(proceed, h.AssignmentID)
 		}
 	}

@@ -13,10 +13,10 @@ import (
 // checkMoved refuses a state directory that was moved to another file system under running jobs. Their supervisor
 // has lost its lock and socket, so a second one would kill the jobs, and lose its own directories when the first exits.
 func checkMoved(state string) error {
-	holder, _ := os.ReadFile(filepath.Join(state, "supervisor.lock")) // a new directory has none
+	holder, _ := os.ReadFile(filepath.Join(state, "supervisor.lock")) // a new directory has no lock file
 	pid := strings.TrimSpace(string(holder))
 	process := systemd.CommandOf(pid)
-	if process.Flag("idle-exit") == "" || supervised(state) || supervised(process.Path("state")) { // the ID may have been reused
+	if process.Flag("idle-exit") == "" || supervised(state) || supervised(process.Path("state")) { // the PID may have been reused
 		return nil
 	}
 	s, err := spool.Open(spool.Config{Path: filepath.Join(state, "spool.log")})

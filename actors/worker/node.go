@@ -49,14 +49,14 @@ type Node struct {
 	supplies []power.Source
 	evac     evacuator
 
-	origin entropy.WorkerOrigin // zero if the control plane does not know the field
+	origin entropy.WorkerOrigin // zero if the control plane is too old to accept an origin
 
 	fetches   fetches
 	accepting accepting
 	life      context.Context // set by Run; ends after the last session
 
 	updatingActors sync.Mutex  // held by updateActors
-	toldOutdated   atomic.Bool // the newest registration has labelSupervisor
+	toldOutdated   atomic.Bool // the latest registration reported an outdated supervisor
 
 	drained      atomic.Bool  // Drain was called
 	contact      atomic.Int64 // time of the control plane's last reply, in Unix nanoseconds

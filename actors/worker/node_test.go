@@ -115,7 +115,7 @@ func script(s string) entropy.JobSpec {
 	return entropy.JobSpec{Command: []string{"/bin/sh", "-c", s}, Grace: entropy.Duration(200 * time.Millisecond)}
 }
 
-// eventually blocks until ok holds.
+// eventually blocks until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	await.Until(t, what, ok)
@@ -135,7 +135,7 @@ func awaitLine(t *testing.T, path string) (line string) {
 // completion, and no files are left behind.
 func TestCommandEndToEnd(t *testing.T) {
 	f := newFabric(t)
-	long := filepath.Join(t.TempDir(), strings.Repeat("x", 150)) // longer than a socket's name may be
+	long := filepath.Join(t.TempDir(), strings.Repeat("x", 150)) // longer than the limit on socket paths
 	n := startNode(t, Config{Service: f, Exec: true, DataDir: long})
 	spec := script(`echo hello; echo warn >&2; head -c 9000000 /dev/zero > "$ENTROPY_ARTIFACT_DIR/big"; mkdir out; echo x > out/r.txt; : > out/empty`)
 	spec.Artifacts = []string{"out/*"}

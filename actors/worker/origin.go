@@ -69,8 +69,8 @@ func (n *Node) logRefusal(err error, first bool) {
 	n.logCallError("registration failed", explainRefusal(err, first))
 }
 
-// refusedBackoff returns the longest pause after a refusal. A first registration that conflicts
-// may follow a quick reboot, and then succeeds within seconds.
+// refusedBackoff returns the maximum delay before a refused registration is retried. It is short for a conflict on the
+// first registration, because after a quick reboot such a conflict clears within seconds.
 func refusedBackoff(err error, first bool) time.Duration {
 	if first && entropy.ErrorCode(err) == entropy.CodeConflict {
 		return 2 * time.Second

@@ -18,8 +18,8 @@ import (
 // handlerRetry is the delay before signaling a job again if it has not installed a signal handler yet.
 const handlerRetry = time.Second
 
-// pacer decides when running jobs are asked to save. Its times are readings of the boot clock.
-// Its methods may be called from any goroutine.
+// pacer decides when running jobs are asked to save a checkpoint. Its times are readings of the boot clock. Its methods
+// may be called from any goroutine.
 type pacer struct {
 	added chan struct{} // signaled when a job is added
 
@@ -27,12 +27,11 @@ type pacer struct {
 	state pacerState
 }
 
-// paced is an assignment that can be asked to save. The exported fields survive a restart of
-// the agent.
+// paced is an assignment that can be asked to save a checkpoint. The exported fields survive a restart of the agent.
 type paced struct {
 	Job      entropy.JobID `json:"job"`
 	Signal   string        `json:"signal"`
-	Fixed    time.Duration `json:"fixed,omitempty"` // the job's own checkpoint interval; 0 means that it is learned
+	Fixed    time.Duration `json:"fixed,omitempty"` // the job's own checkpoint interval; 0 lets the pacer choose one
 	Members  int           `json:"members,omitempty"`
 	Follower bool          `json:"follower,omitempty"` // a member other than 0: it gets no periodic requests
 	Cost     pace.Cost     `json:"cost"`
@@ -49,7 +48,7 @@ func newPacer() *pacer {
 	return &pacer{added: make(chan struct{}, 1), state: pacerState{Jobs: map[entropy.AssignmentID]*paced{}}}
 }
 
-// begin adds a command that is about to start, if it names a checkpoint signal.
+// begin starts pacing a command that is about to run, if its job has a checkpoint signal.
 func (p *pacer) begin(a *entropy.Assignment, now time.Duration) {
 	policy := a.Spec.Checkpoint
 	if policy.SignalName() == "" || a.Guest() {
@@ -60,7 +59,7 @@ func (p *pacer) begin(a *entropy.Assignment, now time.Duration) {
 	p.add(a.AssignmentID, &paced{Job: a.JobID, Signal: policy.SignalName(), Fixed: policy.Interval.D(), Members: a.Members, Follower: a.Rank > 0, Since: now})
 }
 
-// subscribe adds a Go handler, and returns its channel.
+// subscribe starts pacing a Go handler, and returns the channel on which the handler receives save requests.
 func (p *pacer) subscribe(r *Run) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -114,7 +113,7 @@ func (p *pacer) prune(running func(entropy.AssignmentID) bool) (ids []entropy.As
 	return ids
 }
 
-// asked records a request, or a failed attempt to deliver one.
+// asked records that a job was asked to save a checkpoint. If the request was not delivered, it schedules a retry instead.
 func (p *pacer) asked(id entropy.AssignmentID, at time.Duration, ready time.Time, delivered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,7 +126,7 @@ func (p *pacer) asked(id entropy.AssignmentID, at time.Duration, ready time.Time
 	}
 }
 
-// saved records the end of a save. Only a requested save has a known cost.
+// saved records that a job has finished saving a checkpoint. The duration of the save is known only if the pacer requested it.
 func (p *pacer) saved(id entropy.AssignmentID, at time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,8 +153,8 @@ func (p *pacer) schedule(id entropy.AssignmentID) *entropy.SaveSchedule {
 		Cost: entropy.Duration(cost.Round(time.Millisecond)), Saves: j.Cost.Saves, MTBF: entropy.Duration(mtbf.Round(time.Minute)), NoHandler: j.retryAt > 0}
 }
 
-// due reports whether an assignment should be asked now. An unanswered request is repeated,
-// but not while the save may still be in progress.
+// due reports whether an assignment should be asked to save a checkpoint now. An unanswered request is repeated, but
+// not while the save may still be in progress.
 func (p *pacer) due(id entropy.AssignmentID, now time.Duration) bool {
 	j, ok := p.lookUp(id)
 	s := p.schedule(id)
@@ -193,7 +192,8 @@ func (n *Node) paceSaves(ctx context.Context) {
 	}
 }
 
-// paceOne measures an assignment's requested save if it is ready, and asks for the next when due.
+// paceOne checks whether an assignment has saved the requested checkpoint, and if so records how long that took. It
+// then requests the next checkpoint if one is due.
 func (n *Node) paceOne(ctx context.Context, id entropy.AssignmentID) {
 	if j, ok := n.pacer.lookUp(id); ok && j.waiting && j.requests == nil {
 		if ready := n.saving(j.Job, id).saver.LastReady(); !ready.IsZero() && !ready.Equal(j.ready) {

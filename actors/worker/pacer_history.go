@@ -35,8 +35,8 @@ func (s *pacerState) advance(now time.Duration) {
 	s.At = now
 }
 
-// resume continues from the previous agent's state. A reboot is a failure, and so is the death
-// of both the agent and its supervisor, which is how a container or a VM process loses power.
+// resume continues from the previous agent's state. A reboot counts as a host failure. So does the death of both the
+// agent and its supervisor, which is the equivalent of a power cut for a container or a VM process.
 func (p *pacer) resume(old pacerState, bootID string, now time.Duration, newSupervisor bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +55,7 @@ func (p *pacer) resume(old pacerState, bootID string, now time.Duration, newSupe
 	}
 }
 
-// lost records that running work was given to another worker.
+// lost records a host failure because a job that was running here was reassigned to another worker.
 func (p *pacer) lost(now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +74,7 @@ func (p *pacer) encode(now time.Duration, running bool) ([]byte, error) {
 	return json.Marshal(&p.state)
 }
 
-// noteLosses counts a failure if the control plane has superseded an assignment that still runs.
+// noteLosses counts a host failure if the control plane has superseded an assignment that still runs.
 func (n *Node) noteLosses(stops []entropy.StopDirective) {
 	for _, s := range stops {
 		if s.Reason == entropy.ReasonSuperseded && n.slots.has(s.AssignmentID) {
@@ -83,7 +83,8 @@ func (n *Node) noteLosses(stops []entropy.StopDirective) {
 	}
 }
 
-// openPace reads the host's history. Losing it costs only accuracy, so the worker starts anyway.
+// openPace loads the host's failure history. The worker starts even if that fails, because only the accuracy of
+// checkpoint intervals suffers.
 func (n *Node) openPace() {
 	var old pacerState
 	if _, err := atomicfile.ReadJSON(filepath.Join(n.conf.DataDir, paceFile), &old); err != nil {

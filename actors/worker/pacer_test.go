@@ -58,7 +58,7 @@ func TestPacerHistorySurvivesRestarts(t *testing.T) {
 	} {
 		p := pacerWithJob(0, 0)
 		p.lost(time.Hour)
-		p.lost(time.Hour + time.Second) // another job, in the same failure
+		p.lost(time.Hour + time.Second) // a second lost job counts as part of the same failure
 		var old pacerState
 		b, err := p.encode(2*time.Hour, c.crashed)
 		if err == nil {

@@ -15,7 +15,7 @@ const minPiece = 16 << 10
 // 0 means that no proxy has rejected one.
 type pieceLimit struct{ atomic.Int64 }
 
-// of returns how much of n bytes one request should carry.
+// of returns how many of n remaining bytes to send in one request.
 func (p *pieceLimit) of(n int64) int64 {
 	if limit := p.Load(); limit > 0 {
 		return min(n, limit)
@@ -30,7 +30,7 @@ func (n *Node) shrinkPieces(size int64, err error) bool {
 		return false
 	}
 	if size <= minPiece {
-		n.pieces.Store(0) // the next upload may find the proxy fixed
+		n.pieces.Store(0) // reset the limit, because the proxy may be fixed before the next upload
 		return false
 	}
 	limit := int64(artifactPiece)

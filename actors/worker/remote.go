@@ -26,7 +26,7 @@ func init() {
 	if supervisor.Wanted() && len(os.Args) > 1 && os.Args[1] == supervisorArgument {
 		os.Exit(supervisor.Main(os.Args[2:]))
 	}
-	if step.Wanted() { // a batch job calls it as srun
+	if step.Wanted() { // a batch job invoked this program as a command such as srun
 		os.Exit(step.Main())
 	}
 }
@@ -54,7 +54,7 @@ type remote struct {
 	images atomic.Pointer[container.Runtime] // the container runtime; nil while none works
 
 	mu       sync.Mutex
-	client   *supervisor.Client   // nil while there is none
+	client   *supervisor.Client   // nil while no supervisor is connected
 	takeover *supervisor.Takeover // nil unless an earlier agent started the supervisor
 	spawned  int                  // the PID of the supervisor that this agent started last
 	closed   bool
@@ -97,7 +97,7 @@ func (r *remote) sweep(held []entropy.Held) {
 	r.root.Sweep(func(id entropy.AssignmentID) bool { return keep[id] }, r.conf.Logger)
 }
 
-// connected returns the connection, making one if need be.
+// connected returns the client for the supervisor, connecting first if necessary.
 func (r *remote) connected(ctx context.Context) (*supervisor.Client, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,7 +203,8 @@ func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*en
 	return c.Start(ctx, items)
 }
 
-// adapt completes an item for the supervisor that will start it.
+// adapt adds the container runtime and this agent's environment to a start request. It returns an error if the
+// supervisor is too old to run the job under the configured account.
 func (r *remote) adapt(c *supervisor.Client, item *supervisor.StartItem) error {
 	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // the supervisor would run the job under the worker's account
 		return errors.New("the supervisor runs an older release that does not support job accounts")
@@ -297,7 +298,7 @@ func (r *remote) decide(ctx context.Context, ds []spool.Decision) error {
 	return c.Decide(ctx, ds)
 }
 
-// lockAgent keeps a second agent off a state directory.
+// lockAgent locks a state directory, so that no second agent can use it.
 func lockAgent(state string) (io.Closer, error) {
 	lock, err := supervisor.Lock(state + "/agent.lock")
 	if err != nil {

@@ -30,8 +30,8 @@ type retrier struct {
 
 func newRetrier() *retrier { return &retrier{wait: newBackoff(), limit: uploadRetryLimit} }
 
-// again reports whether to retry an upload that failed at now. If counts is set, the time since the last failure
-// counts toward the limit.
+// again reports whether to retry an upload that has just failed. If the argument counts is true, the time since the
+// previous failure is added toward the retry limit.
 func (t *retrier) again(now time.Time, counts bool) bool {
 	if counts && !t.last.IsZero() {
 		t.failing += now.Sub(t.last)
@@ -40,8 +40,8 @@ func (t *retrier) again(now time.Time, counts bool) bool {
 	return t.failing < t.limit
 }
 
-// retryUpload waits before an upload is retried, and reports false if the caller should give up. If passing is set,
-// the error is known to be transient, and there is no time limit.
+// retryUpload waits before an upload is retried, and reports false if the caller should give up. If the argument
+// passing is true, the error is known to be transient, and there is no time limit.
 func (s *session) retryUpload(t *retrier, r *result, what string, err error, passing bool) bool {
 	if s.ctx.Err() != nil {
 		return false
@@ -61,8 +61,8 @@ func isTransient(err error) bool {
 	return unanswered || system.Shortage(err) || code == entropy.CodeDiskFull || code == entropy.CodeOverloaded
 }
 
-// noteLoss adds a note about a part of a result that will never be stored, and logs it. A superseded
-// upload is no reason to warn: usually the result was accepted whole, and only the answer was lost.
+// noteLoss adds a note about a part of a result that will never be stored, and logs it. It does not log CodeSuperseded,
+// which usually means that the whole result was accepted and only the reply was lost.
 func (s *session) noteLoss(r *result, what string, err error) {
 	r.losses = append(r.losses, handler.Cut(what+": "+err.Error()))
 	if entropy.ErrorCode(err) == entropy.CodeSuperseded {

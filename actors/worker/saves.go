@@ -79,7 +79,7 @@ func (n *Node) saving(job entropy.JobID, id entropy.AssignmentID) *saving {
 	return v
 }
 
-// adoptCheckpoints takes over the checkpoints of an assignment that runs already.
+// adoptCheckpoints starts tracking the checkpoints of an assignment that an earlier agent started.
 func (n *Node) adoptCheckpoints(h entropy.Held, ex executor) {
 	if ex == executor(n.exec) && checkpoint.At(n.exec.root.Dir(h.AssignmentID).Path()).Enabled() {
 		n.saving(h.JobID, h.AssignmentID)
@@ -189,7 +189,7 @@ func (s *session) saveCheckpoints() {
 			return
 		}
 		s.n.saves.prune(func(id entropy.AssignmentID) bool {
-			return s.n.slots.has(id) || s.n.out.has(id) || s.n.triggers.active() // an evacuation reports on them
+			return s.n.slots.has(id) || s.n.out.has(id) || s.n.triggers.active() // keep all during an evacuation, whose report needs them
 		})
 		due, busy := s.n.saves.due(time.Now())
 		for _, v := range due {

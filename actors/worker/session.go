@@ -87,7 +87,7 @@ func (w directives) set(d entropy.Directives) (resumed bool) {
 	return resumed
 }
 
-// stops returns the stop directives among ids.
+// stops returns the stop directives that apply to the given assignments.
 func (w directives) stops(ids []entropy.AssignmentID) []entropy.StopDirective {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
@@ -118,14 +118,14 @@ type session struct {
 	polls polls
 
 	recalls    recalls
-	unanswered *entropy.ClaimRequest // the claim that was given up, if any
+	unanswered *entropy.ClaimRequest // the claim that was abandoned without a reply, if any
 
-	unextended []entropy.AssignmentID // for the next heartbeat; used only by the heartbeat goroutine
+	unextended []entropy.AssignmentID // lease extensions given up, to report in the next heartbeat; used only by that goroutine
 	settingUp  bool                   // the last heartbeat listed a job in its setup; used only by that goroutine
 }
 
-// sessions runs one session after another until life ends or the control plane refuses the first registration.
-// Claims stop when ctx ends.
+// sessions runs one session after another, until the context life is canceled or the control plane refuses the first
+// registration. The node stops claiming jobs when ctx is canceled.
 func (n *Node) sessions(ctx, life context.Context) error {
 	for first := true; life.Err() == nil; first = false {
 		reg, err := n.register(life, first)
@@ -141,7 +141,7 @@ func (n *Node) sessions(ctx, life context.Context) error {
 	return nil
 }
 
-// register registers the node, retrying until it succeeds or life ends. An error means a permanent refusal.
+// register registers the node, retrying until it succeeds or the context is canceled. An error means a permanent refusal.
 func (n *Node) register(life context.Context, first bool) (entropy.Registered, error) {
 	wait, began := newBackoff(), time.Now()
 	var r *entropy.Registration
@@ -166,7 +166,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		reg, err := n.conf.Service.Register(ctx, *r)
 		cancel()
 		n.publishContact(life, err)
-		if err == nil || unreachable(err) || !permanentRefusal(err, 0) { // the control plane need not be there yet
+		if err == nil || unreachable(err) || !permanentRefusal(err, 0) { // the service is ready even if the control plane is not up yet
 			systemd.Ready(life)
 		}
 		if err == nil {
@@ -195,7 +195,8 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 	return entropy.Registered{}, nil
 }
 
-// explainRefusal gives advice to a worker that the control plane knew before and now refuses.
+// explainRefusal adds a hint to err if the control plane rejects the credentials of a worker that had registered
+// before. It returns other errors unchanged.
 func explainRefusal(err error, first bool) error {
 	if first || entropy.ErrorCode(err) != entropy.CodeUnauthorized {
 		return err
@@ -388,7 +389,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	if unfit := s.n.unfit(); s.reg.Conditions {
 		beat.Unfit = unfit
 		if unfit == "" && beat.Load != nil && beat.Load.DiskFree < defaultMinFree {
-			beat.Load = nil // the control plane would infer a full disk, although the checks have passed
+			beat.Load = nil // omit the load, or the control plane would infer a full disk although the checks passed
 		}
 	} else if unfit != "" && s.reg.Evacuations {
 		beat.Warnings = append([]string{unfit}, beat.Warnings...)
@@ -416,7 +417,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 }
 
 // renew extends the trust deadlines of the assignments in a heartbeat, except those that must stop. Each lease lasts
-// for its TTL plus any extension, counted from since.
+// for its TTL plus any extension, counted from the boot clock time in the argument since.
 func (s *session) renew(ctx context.Context, held []entropy.Held, reply *entropy.HeartbeatReply, since time.Duration) {
 	stop := make(map[entropy.AssignmentID]bool, len(reply.Directives.Stop))
 	for _, x := range reply.Directives.Stop {

@@ -24,7 +24,7 @@ type setupFiles struct {
 	manifests []*tree.Manifest
 	paths     []string
 
-	byPath  map[string]layerEntry // of the topmost layer that has the path
+	byPath  map[string]layerEntry // each path's entry in the topmost layer that contains it
 	project []string              // the project's files and links
 }
 
@@ -54,10 +54,11 @@ func newSetupFiles(plan *workspace.Plan) (*setupFiles, error) {
 	return f, nil
 }
 
-// maxLinks bounds the symbolic links in one path.
+// maxLinks limits how many symlinks are followed when resolving one path.
 const maxLinks = 40
 
-// Resolve implements [recipe.Project]. It uses the manifests, so no link leads to a file of the worker.
+// Resolve implements [recipe.Project]. It resolves symlinks through the manifests instead of the file system, so a link
+// cannot lead to the worker's own files.
 func (f *setupFiles) Resolve(name string) string {
 	for range maxLinks {
 		at := name
@@ -177,7 +178,7 @@ func (f *setupFiles) add(name string, requirements bool) bool {
 func (f *setupFiles) addMatches(pattern string) {
 	for _, m := range f.manifests {
 		for _, e := range m.Entries {
-			if ok, _ := path.Match(pattern, e.Path); ok { // the shell too takes a malformed pattern literally
+			if ok, _ := path.Match(pattern, e.Path); ok { // a shell also treats a malformed pattern as literal text
 				f.add(e.Path, path.Ext(e.Path) == ".txt")
 			}
 		}

@@ -18,7 +18,7 @@ type shipments struct {
 	logs map[entropy.AssignmentID]*[2]shipment
 }
 
-// shipment is the state of one stream of one assignment.
+// shipment is the upload state of one output stream of an assignment.
 type shipment struct {
 	mu     sync.Mutex // held during an upload
 	stored int64

@@ -34,8 +34,8 @@ func (s *session) startWithRetry(ctx context.Context, ex executor, items []super
 	return errs, err
 }
 
-// equipWithRetry is equip for an assignment that may be ACKed meanwhile. After the ACK, giving up costs the job an
-// attempt, so it retries transient errors. Retries are bounded, because the inputs may never fit on this disk.
+// equipWithRetry calls equip to fetch the inputs of an assignment, which may be ACKed meanwhile. After the ACK, giving up costs
+// the job an attempt, so it retries transient errors. Retries are bounded, because the inputs may never fit on this disk.
 func (n *Node) equipWithRetry(ctx context.Context, a *entropy.Assignment, acked *atomic.Bool) error {
 	for t := newRetrier(); ; {
 		err := n.equip(ctx, a)

@@ -27,9 +27,9 @@ func (r *remote) signal(ctx context.Context, s supervisor.Signal) (sent bool, er
 	return c.Signal(ctx, s)
 }
 
-// askToSave asks a running assignment to save now, and reports whether the request reached it.
-// It does not if the job names no checkpoint signal, has no handler for it yet, or has ended.
-// A Go handler is reached once it has called [Run.SaveRequests].
+// askToSave asks a running assignment to save a checkpoint now, and reports whether the request was delivered. It is
+// not delivered if the job has no checkpoint signal, has not installed a handler for it yet, or has ended. A Go handler
+// receives requests once it has called [Run.SaveRequests].
 func (n *Node) askToSave(ctx context.Context, id entropy.AssignmentID) (asked bool, err error) {
 	p, ok := n.pacer.lookUp(id)
 	if !ok {
@@ -37,7 +37,7 @@ func (n *Node) askToSave(ctx context.Context, id entropy.AssignmentID) (asked bo
 	}
 	at := boottime.Now()
 	if p.requests != nil {
-		n.pacer.asked(id, at, p.ready, true) // first, because the handler may answer at once
+		n.pacer.asked(id, at, p.ready, true) // record the request first, because the handler may answer at once
 		retry.Wake(p.requests)
 		return true, nil
 	}
@@ -50,11 +50,11 @@ func (n *Node) askToSave(ctx context.Context, id entropy.AssignmentID) (asked bo
 	return asked, err
 }
 
-// SaveRequests returns a channel that receives a value whenever the handler should save its
-// state: at the job's checkpoint interval, or at a learned one if it sets none. The handler
-// stores the state itself, and then calls [Run.Saved]. The channel is never closed.
+// SaveRequests returns a channel that receives a value whenever the handler should save its state: at the job's
+// checkpoint interval, or at an interval that the worker chooses if the job sets none. The handler stores the state
+// itself, and then calls [Run.Saved]. The channel is never closed.
 func (r *Run) SaveRequests() <-chan struct{} { return r.h.pacer.subscribe(r) }
 
-// Saved reports that the handler has finished a requested save. The time since the request is
-// the cost from which the worker learns the interval.
+// Saved reports that the handler has finished a requested save. The worker takes the time since the request as the cost
+// of a save, and uses it to choose the checkpoint interval.
 func (r *Run) Saved() { r.h.pacer.saved(r.AssignmentID, boottime.Now()) }

@@ -34,7 +34,7 @@ type holding struct {
 	port    int // reserved for a member of a multi-node job
 	ex      executor
 	acked   bool             // its ACK was, or may have been, committed, so heartbeats must include it
-	inTree  bool             // see slots.free
+	inTree  bool             // it is an actor or a descendant of one; see slots.free
 	simple  bool             // see func simple
 	settled bool             // it has been passed to its executor
 	trust   time.Duration    // trust deadline from the latest lease renewal
@@ -53,7 +53,7 @@ func newHolding(a *entropy.Assignment, now time.Duration) *holding {
 	return &holding{job: a.JobID, ttl: a.TTL.D(), actor: a.Spec.Actor, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, now)}
 }
 
-// maxHad bounds slots.had.
+// maxHad limits how many ended assignments have their GPUs remembered in slots.had.
 const maxHad = 1000
 
 func newSlots(total int) *slots {
@@ -63,7 +63,7 @@ func newSlots(total int) *slots {
 
 func (s *slots) signal() { retry.Wake(s.freed) }
 
-// adopt takes a slot for an assignment that runs already.
+// adopt takes a slot for an assignment that is already running.
 func (s *slots) adopt(h entropy.Held, ex executor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,7 +157,7 @@ func (s *slots) gpusFree(want []entropy.GPUShare) bool {
 	return true
 }
 
-// keepPort keeps a port for an assignment, unless another one has it.
+// keepPort reserves a port for an assignment. It reports false if the port is already reserved or the assignment has no slot.
 func (s *slots) keepPort(id entropy.AssignmentID, port int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,7 +262,8 @@ func (s *slots) settle(ids []entropy.AssignmentID, ex executor) {
 	}
 }
 
-// byTTL groups assignments by lease TTL plus any extension. It substitutes usual for an unknown TTL.
+// byTTL groups assignments by lease TTL plus any extension. The argument usual is the default for assignments whose TTL
+// is unknown.
 func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map[entropy.AssignmentID]entropy.Duration,
 ) map[time.Duration][]entropy.AssignmentID {
 	s.mu.Lock()
@@ -279,7 +280,8 @@ func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map
 	return groups
 }
 
-// renew extends the recorded trust deadlines, which assignments that have not started yet will start with.
+// renew extends the trust deadlines recorded for the given assignments. An assignment that has not started yet is later
+// started with its recorded deadline.
 func (s *slots) renew(ids []entropy.AssignmentID, trust time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 type grants struct {
 	open     map[entropy.AssignmentID]*holding
 	started  []entropy.Held                           // starts to report to the control plane
-	returned map[entropy.AssignmentID]entropy.Refusal // grants to give back to it
+	returned map[entropy.AssignmentID]entropy.Refusal // grants to give back to the control plane
 
 	opened chan struct{} // signaled when a grant is opened
 	due    chan struct{} // signaled when there is something to report
@@ -80,7 +80,8 @@ func (s *slots) followGrants(r grantqueue.Report) {
 	}
 }
 
-// grantRuns gives a slot to a grant that is still open. The caller holds mu.
+// grantRuns handles the start of a granted job: it gives the job a slot and queues the start for reporting. It ignores
+// a grant that is no longer open. The caller holds mu.
 func (s *slots) grantRuns(id entropy.AssignmentID, began time.Duration) {
 	if h := s.grants.open[id]; h != nil {
 		s.held[id], h.terms.Began = h, began
@@ -100,8 +101,8 @@ func (g *grants) reportStart(id entropy.AssignmentID, ran time.Duration) {
 	retry.Wake(g.due)
 }
 
-// endGrants closes the grants among exits. A completion implies the start, so the start is reported separately only
-// if uploads will delay the completion.
+// endGrants closes the open grants of the jobs that have exited. A completion implies the start, so the start is
+// reported separately only if uploads will delay the completion.
 func (s *slots) endGrants(exits []spool.Exit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

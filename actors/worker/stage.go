@@ -45,7 +45,7 @@ var errAmended = errors.New("the result was replaced")
 // Node.pump delivers the amended result.
 func (s *session) stageAll(r *result) error {
 	c := &r.exit.Completion
-	wanted := make(map[string]bool, len(c.Artifacts)) // by hash: each is sent once
+	wanted := make(map[string]bool, len(c.Artifacts)) // keyed by hash, so that identical files are uploaded once
 	for _, a := range c.Artifacts {
 		wanted[a.SHA256] = r.missing == nil
 	}
@@ -100,7 +100,8 @@ func (s *session) stageAll(r *result) error {
 	return s.leaveOut(r, lost)
 }
 
-// needsFiles reports whether losing a result's files would leave a false success or a pointless requeue.
+// needsFiles reports whether a result depends on its files: without them, a success would be false, and requeuing a
+// stopped job would be pointless.
 func needsFiles(c *entropy.Completion) bool {
 	return c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonMember || c.Reason == entropy.ReasonPreempt
 }
@@ -166,7 +167,7 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		n := s.n.pieces.of(min(artifactPiece, a.Size-offset))
 		staged, err := s.stagePiece(c, a, offset, io.NewSectionReader(f, offset, n))
 		if err != nil {
-			if _, err := io.Copy(io.Discard, io.NewSectionReader(f, offset, n)); err != nil { // the disk has failed, and not the network
+			if _, err := io.Copy(io.Discard, io.NewSectionReader(f, offset, n)); err != nil { // the error came from the disk, not the network
 				return false, unreadable(err)
 			}
 		}

@@ -70,13 +70,13 @@ func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []str
 	return nil, s.ctx.Err()
 }
 
-// pack archives as many leading artifacts of small as fit in one request. It returns the indexes of those that it
-// packed, and of those that it could not read.
+// pack builds an archive from the artifact indexes in small, taking as many from the front as fit in one request. It
+// returns the indexes of the artifacts that it packed, and of those that it could not read.
 func pack(r *result, small []int) (archive []byte, packed, left []int) {
 	var buf bytes.Buffer
 	size := int64(0)
 	for _, i := range small[:min(len(small), filesPerArchive)] {
-		size += r.exit.Completion.Artifacts[i].Size + 1024 // with its header and padding
+		size += r.exit.Completion.Artifacts[i].Size + 1024 // allow for the tar header and padding
 	}
 	buf.Grow(int(min(size, entropy.MaxRequest*5/8)))
 	w := tar.NewWriter(&buf)
@@ -98,6 +98,6 @@ func pack(r *result, small []int) (archive []byte, packed, left []int) {
 		}
 		packed = append(packed, i)
 	}
-	w.Close() // into memory: it cannot fail
+	w.Close() // cannot fail, because it writes to memory
 	return buf.Bytes(), packed, left
 }

@@ -16,7 +16,7 @@ import (
 // suspends the assignment: it keeps it, lists it in its registration and heartbeats, and repeats the ACK after the
 // next heartbeat.
 
-// suspend keeps the slot of an assignment until its ACK is repeated.
+// suspend marks an assignment's ACK as unanswered. The assignment keeps its slot until the ACK is repeated.
 func (s *slots) suspend(a entropy.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,7 +25,7 @@ func (s *slots) suspend(a entropy.Assignment) {
 	}
 }
 
-// resume returns the suspended assignments among held, which are then no longer suspended.
+// resume clears the suspension of the assignments listed in held, and returns those that were suspended.
 func (s *slots) resume(held []entropy.Held) (as []entropy.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +109,7 @@ func (n *Node) adoptUnstarted(held []entropy.Held) {
 	for _, h := range held {
 		started[h.AssignmentID] = true
 	}
-	files, _ := os.ReadDir(c.dir) // most workers have none
+	files, _ := os.ReadDir(c.dir) // on most workers the directory does not exist
 	for _, e := range files {
 		id := entropy.AssignmentID(e.Name())
 		c.ids.Store(id, true)

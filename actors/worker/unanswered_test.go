@@ -15,7 +15,7 @@ func onceOnly(file string) entropy.JobSpec {
 	return spec
 }
 
-// loseAcks loses the answers to ACKs until the worker has registered again.
+// loseAcks drops the replies to ACKs until the worker has registered again.
 func (f *fabric) loseAcks(op string, _ int) fault {
 	if op == "ack" && f.incarnation == 1 {
 		return lostReply

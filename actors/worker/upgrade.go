@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// labelSupervisor has the value "outdated" while the worker waits to replace its supervisor.
+// labelSupervisor is a worker label whose value is "outdated" while the worker waits to replace its supervisor.
 const labelSupervisor = "supervisor"
 
 // awaitSupervisor blocks while an outdated supervisor still runs jobs, and reports whether the session may claim more.
@@ -24,7 +24,7 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: " +
 		"their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
 	for !r.replaceOutdated(ctx) {
-		if retry.Sleep(ctx, time.Second) != nil { // poll until its last job ends
+		if retry.Sleep(ctx, time.Second) != nil { // poll until the supervisor's last job ends
 			return false
 		}
 	}
@@ -58,7 +58,7 @@ func (r *remote) outdated() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.client == nil {
-		return false // starting the next job reports why
+		return false // not connected; the next job start reports the error
 	}
 	h := r.client.Hello()
 	return !h.Complete() || r.accounts.who != RunAsWorker && h.Jobs != r.jobs || r.takeover != nil && r.takeover.Impossible
@@ -68,7 +68,7 @@ func (r *remote) outdated() bool {
 // supervisor is now up to date.
 func (r *remote) replaceOutdated(ctx context.Context) bool {
 	c, err := r.connected(ctx)
-	if err == nil && r.outdated() && c.Shutdown(ctx) == nil { // it refuses while it runs jobs
+	if err == nil && r.outdated() && c.Shutdown(ctx) == nil { // Shutdown fails while jobs are running
 		_, err = r.connected(ctx)
 	}
 	return err == nil && !r.outdated()

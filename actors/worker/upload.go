@@ -39,7 +39,7 @@ func (s *session) upload() {
 	}
 }
 
-// logInterval is how often growing logs are shipped.
+// logInterval is how often the new output of running jobs is uploaded.
 const logInterval = 300 * time.Millisecond
 
 // maxLogStalls limits how many uploads of a log may succeed without advancing the stored offset.

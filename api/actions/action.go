@@ -48,7 +48,7 @@ const (
 	MaxTTL          = 30 * 24 * time.Hour
 	DefaultActions  = 1 // default number of attempts
 	MaxActionTries  = 100
-	MaxCompensation = 1                    // an on_failure has no on_failure of its own
+	MaxCompensation = 1                    // nesting depth: an on_failure action cannot have its own on_failure
 	MaxActionDelay  = 366 * 24 * time.Hour // how far in the future not_before may be
 )
 

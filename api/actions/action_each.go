@@ -37,7 +37,8 @@ type ForEachReply struct {
 	Result   json.RawMessage `json:"result,omitempty"`
 }
 
-// Asks returns the commands of [ActionSpec.Parts]. Commands nested more deeply are checked when they are requested.
+// Asks returns the command names of all specs that [ActionSpec.Parts] returns. Commands nested more deeply are checked
+// when they are requested.
 func (s *ActionSpec) Asks() (all []string) {
 	for _, of := range s.Parts() {
 		all = append(all, of.Command)

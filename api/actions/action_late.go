@@ -41,8 +41,8 @@ func (d *DeadLetter) WithOutcome(a *Action) *DeadLetter {
 	return &shown
 }
 
-// CheckReplay returns CodeConflict if a replay would repeat work that an executor has
-// reported as done. The action a is nil for a message.
+// CheckReplay returns CodeConflict if a replay would repeat work that an executor has reported as done. The argument a
+// is the failed action, or nil if the dead letter holds an unprocessable message.
 func (d *DeadLetter) CheckReplay(a *Action) error {
 	if a == nil || d.State != DeadLetterOpen || a.LateSuccess() == nil {
 		return nil

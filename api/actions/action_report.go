@@ -159,7 +159,7 @@ func (a *Action) handleLiveReport(typ, id string, t *ActionAttempt, r *ActionRep
 			err: cmp.Or(r.Error, r.Message), report: id, durationMS: r.DurationMS, result: r.Result,
 			final: r.Final, after: time.Duration(r.RetryAfter) * time.Millisecond}, now)
 	}
-	return nil, nil // accepted again, or progress
+	return nil, nil // a repeated acceptance or a progress report produces no event
 }
 
 // bind binds the executor to the live attempt and then applies its report. After the deadline an executor may not

@@ -147,7 +147,7 @@ func (q *Asked) check() error {
 	return core.Errorf(core.CodeInvalid, "action: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; "))
 }
 
-// validate reports the problems of s to bad; at is the JSON path of s.
+// validate calls the function bad for each problem in s. The argument at is the JSON path of s.
 func (s *ActionSpec) validate(at string, bad plain.Report) {
 	if err := ValidateCommand(s.Command); err != nil {
 		bad("%s: %w", at, err)
@@ -319,7 +319,7 @@ func (p *ActionProgress) After(attempt AttemptID, r *ActionReport, now time.Time
 	return n // if no case matched, the output is a duplicate
 }
 
-// Since returns the output after byte offset seen, and the number of bytes after that offset that were dropped.
+// Since returns the output after the given byte offset, and the number of bytes after that offset that were dropped.
 func (p *ActionProgress) Since(seen int64) (output string, missing int64) {
 	output = tail(p.Output, int(min(max(p.Written-seen, 0), int64(len(p.Output)))))
 	return output, max(p.Written-seen-int64(len(output)), 0)

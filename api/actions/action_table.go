@@ -2,7 +2,8 @@ package actions
 
 import "github.com/entropy-fabric/entropy/api/internal/plain"
 
-// The action event types that executors do not report. The second group does not change the state.
+// The action event types that the control plane produces itself, without an executor's report. The second group does
+// not change the state.
 const (
 	ActionRequestedType = "action.requested"
 	ActionApprovedType  = "action.approved"

@@ -80,8 +80,8 @@ type deadLetterAttrs struct {
 	Operation string      `json:"operation_id,omitempty"`
 }
 
-// NewDeadLetter returns the dead letter of a message that came in on a subject and
-// could not be processed. The same message has the same ID.
+// NewDeadLetter returns a dead letter for a message that arrived on a NATS subject and could not be processed.
+// Identical messages get the same ID.
 func NewDeadLetter(subject string, raw []byte, why error) *DeadLetter {
 	h := sha256.New()
 	h.Write([]byte(subject + "\x00"))

@@ -86,7 +86,7 @@ type EntropyDue struct {
 	From     time.Time  `json:"from"`     // 10th percentile
 	To       time.Time  `json:"to"`       // 90th percentile
 	Until    time.Time  `json:"until"`    // the end of its window
-	Window   float64    `json:"window_s"` // max(15 min, To - From), seconds
+	Window   float64    `json:"window_s"` // max(15 min, To - From), in seconds
 	Weekday  string     `json:"weekday"`
 	N        int        `json:"n"`      // number of runs behind the estimate
 	Pooled   bool       `json:"pooled"` // the estimate pools all days of the week

@@ -27,14 +27,14 @@ type EntropyMute struct {
 	Rule   string `json:"rule,omitempty"`   // with Repeat "rule": an RRULE (RFC 5545); From and Until are its first occurrence
 	Zone   string `json:"zone,omitempty"`   // time zone of Rule: an IANA name or an offset such as +0530; "" means UTC
 	Except string `json:"except,omitempty"` // the starts of occurrences that are left out: RFC 3339, separated by spaces
-	Event  string `json:"event,omitempty"`  // the calendar event that it came from; equal mutes from calendars are stored once
+	Event  string `json:"event,omitempty"`  // the calendar event that the mute was imported from; identical imports are stored once
 }
 
 // The ways in which a mute repeats.
 const (
 	MuteWeekly = "weekly"
 	MuteYearly = "yearly"
-	MuteRule   = "rule" // by EntropyMute.Rule
+	MuteRule   = "rule" // repeats according to EntropyMute.Rule
 )
 
 // Validate returns CodeInvalid if the mute is invalid.

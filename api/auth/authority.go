@@ -214,5 +214,5 @@ func WorkerURI(clusterID string, id core.WorkerID) string {
 	return "entropy://" + clusterID + "/worker/" + string(id)
 }
 
-// TokenURI is [WorkerURI] for the holder of a token.
+// TokenURI returns the URI that identifies a token's holder in a client certificate; see [WorkerURI].
 func TokenURI(clusterID, token string) string { return "entropy://" + clusterID + "/token/" + token }

@@ -61,7 +61,8 @@ func runKeyTerms(runID, keyHash string, worker, share []byte) string {
 	return "entropy worker run key 1\n" + runID + "\n" + keyHash + "\n" + hex.EncodeToString(worker) + "\n" + hex.EncodeToString(share)
 }
 
-// deriveRunKey returns nil if theirs is not a valid public key.
+// deriveRunKey derives the shared key from this side's private key and the peer's public key. It returns nil if the
+// peer's key is invalid.
 func deriveRunKey(own *ecdh.PrivateKey, theirs []byte, terms, offer string) *RunKey {
 	public, err := ecdh.X25519().NewPublicKey(theirs)
 	if err != nil {

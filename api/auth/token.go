@@ -191,7 +191,7 @@ type Enrollment struct {
 	Revoked  bool          `json:"revoked,omitempty"`
 	// Freed means that a new key may join under the name. It implies Revoked.
 	Freed bool `json:"freed,omitempty"`
-	// FormerKeys are the hashes of the revoked keys that had the name before, oldest first,
+	// FormerKeys are the hashes of the revoked keys that previously enrolled under this worker name, oldest first,
 	// separated by spaces.
 	FormerKeys string `json:"former_keys,omitempty"`
 	// Signer is the public key that verifies the worker's calls, in base64url. It is "" if the worker does not sign them.
@@ -305,7 +305,7 @@ type Token struct {
 	// Devices lists the SHA-256 hashes of the public keys for which the token's holder has certificates.
 	Devices []string `json:"devices,omitempty"`
 
-	// Former is the secret that the newest rotation replaced; nil before the first.
+	// Former is the secret that the newest rotation replaced; it is nil if the token was never rotated.
 	Former *FormerSecret `json:"former,omitempty"`
 }
 

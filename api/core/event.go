@@ -39,10 +39,10 @@ const (
 	KindToken  = "token"
 )
 
-// Entity returns the entity id of an entity: "<kind>:<id>".
+// Entity returns the entity ID "<kind>:<id>".
 func Entity(kind, id string) string { return kind + ":" + id }
 
-// SplitEntity returns the kind and the id of an entity id.
+// SplitEntity splits an entity ID of the form "<kind>:<id>" into its two parts.
 func SplitEntity(entity string) (kind, id string) {
 	kind, id, _ = strings.Cut(entity, ":")
 	return kind, id
@@ -55,7 +55,7 @@ type Position struct {
 	Seq   uint64
 }
 
-// epochsPerGeneration is far more epochs than restarts can use up within one generation.
+// epochsPerGeneration is the number of epochs in one generation. It is far more than restarts can use up.
 const epochsPerGeneration = 1_000_000_000_000
 
 // Generation returns the number of restores and promotions that preceded an epoch. A higher generation supersedes
@@ -82,9 +82,8 @@ func ParsePosition(s string) (Position, error) {
 	return Position{Epoch: epoch, Seq: seq}, nil
 }
 
-// Change is what one entity contributes to an append: its new events and its
-// state after them, from which the journal writes projections in the same
-// transaction.
+// Change is one entity's part of a journal append: its new events and its resulting state. The journal writes
+// projections from that state in the same transaction.
 type Change struct {
 	Entity   string  // entity id
 	Expected uint64  // the entity's version before Events; a mismatch is a conflict
@@ -92,8 +91,8 @@ type Change struct {
 	Before   any     // the state before Events; nil or a zero state when the entity is new
 	State    any     // *Job, *Worker or *Token after Events; must not be modified once passed to the journal
 
-	// Operation, when set, is recorded in the same transaction and must be new
-	// for its principal, else the whole append is a conflict.
+	// Operation, if set, is recorded in the same transaction. If its principal has already used the operation's ID, the
+	// whole append fails with a conflict.
 	Operation *OperationRecord
 }
 

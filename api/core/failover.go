@@ -4,8 +4,8 @@ import "time"
 
 // FailoverStatus reports whether another host could take over from the control plane.
 type FailoverStatus struct {
-	Synchronous bool   `json:"synchronous"`       // the two planes are a pair: acknowledgments wait for both
-	Standby     string `json:"standby"`           // the address of the other plane
+	Synchronous bool   `json:"synchronous"`       // the primary and standby are a synchronous pair: writes wait for both
+	Standby     string `json:"standby"`           // the address of the other control plane
 	Witness     string `json:"witness,omitempty"` // the worker that makes failover automatic
 	// Ready means that a failover would succeed now: automatically if there is a witness, otherwise with
 	// "entropy promote".
@@ -24,12 +24,12 @@ type StandbyJoin struct {
 // StandbyInvitation is the response to a [StandbyJoin].
 type StandbyInvitation struct {
 	ID     string `json:"id"`     // ID of the control plane's data directory
-	Secret []byte `json:"secret"` // the two planes authenticate each other with it
+	Secret []byte `json:"secret"` // shared secret with which the two control planes authenticate each other
 }
 
 // WitnessOrder tells a worker to be the witness of a pair of control planes.
 type WitnessOrder struct {
-	Planes   []string `json:"planes"`    // as HOST:PORT
+	Planes   []string `json:"planes"`    // addresses of the control planes, as HOST:PORT
 	PlaneKey []byte   `json:"plane_key"` // their Ed25519 public key
 	Key      []byte   `json:"key"`       // the seed of the witness's own key
 }

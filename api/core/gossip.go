@@ -5,7 +5,7 @@ import "slices"
 // Gossip holds the settings that workers need to join the control plane's gossip.
 type Gossip struct {
 	Address string `json:"address"` // HOST:PORT, UDP and TCP, as the control plane sees itself
-	// Others are further addresses of a host on several networks.
+	// Others lists the control plane's additional addresses, if its host is on several networks.
 	Others  []string `json:"others,omitempty"`
 	Profile string   `json:"profile"` // "lan", "fast" or "wan"
 }

@@ -8,7 +8,7 @@ import (
 // Role determines what a credential allows.
 type Role string
 
-// The roles.
+// The roles that a credential can have.
 const (
 	RoleAdmin  Role = "admin"
 	RoleWorker Role = "worker"

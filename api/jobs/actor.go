@@ -22,7 +22,7 @@ type ActorState struct {
 // EndQuery selects an actor's descendants that have ended. Set IDs in the first query and After in later ones.
 type EndQuery struct {
 	IDs   []core.JobID  `json:"ids,omitempty"`   // only these jobs, without waiting
-	After uint64        `json:"after,omitempty"` // EndPage.Next
+	After uint64        `json:"after,omitempty"` // Next from the previous EndPage
 	Wait  core.Duration `json:"wait,omitzero"`
 }
 
@@ -47,7 +47,7 @@ type StateService interface {
 // ActorRecord returns *j.Actor, or the zero record if the job has none.
 func (j *Job) ActorRecord() actorlog.ActorRecord { return plain.Value(j.Actor) }
 
-// Sleeping reports whether j is an actor that waits, without a process, for something to happen.
+// Sleeping reports whether j is an actor that has no process and is waiting for a message, a timer or the end of a child.
 func (j *Job) Sleeping() bool {
 	return j.State == Scheduled && j.Actor != nil && j.Actor.WakeAfter != nil
 }

@@ -29,7 +29,7 @@ func (a *Array) Unmade() int {
 	return a.Rest.Count
 }
 
-// FirstOfRest returns the index after that of the last created member.
+// FirstOfRest returns the index that follows the last member created so far.
 func (a *Array) FirstOfRest() int {
 	if a.Rest == nil {
 		return a.Last + 1

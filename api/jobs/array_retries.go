@@ -27,7 +27,8 @@ func (j *Job) StateWithRetries() State {
 	return j.State
 }
 
-// OriginalArray returns the first array of a chain of retries that the job belongs to, or "".
+// OriginalArray returns the ID of the originally submitted array that the job is, belongs to or retries. It returns ""
+// if there is none.
 func (j *Job) OriginalArray() core.JobID {
 	switch first := j.Spec.Labels[LabelRetryOf]; {
 	case first != "" && j.Spec.RetryOf != "":
@@ -70,7 +71,7 @@ func latestRetries(retries []*Job) map[core.JobID]*Job {
 	latest, depths := make(map[core.JobID]*Job), make(map[*Job]int)
 	for _, j := range retries {
 		first := j.Spec.RetryOf
-		for from[first] != "" && depths[j] < len(retries) { // submitted jobs can form a cycle
+		for from[first] != "" && depths[j] < len(retries) { // bounded, because submitted RetryOf values can form a cycle
 			first = from[first]
 			depths[j]++
 		}
@@ -83,8 +84,8 @@ func latestRetries(retries []*Job) map[core.JobID]*Job {
 	return latest
 }
 
-// CompareRun orders two runs of one job. It is positive if j takes precedence: a successful run does, then an unfinished
-// one, then the newer one.
+// CompareRun orders two runs of one job. The result is positive if j takes precedence. A successful run ranks first,
+// then an unfinished one, then the newer one.
 func (j *Job) CompareRun(other *Job) int {
 	return cmp.Or(retryRank(j)-retryRank(other), j.CreatedAt.Compare(other.CreatedAt))
 }
@@ -101,7 +102,7 @@ func retryRank(j *Job) int {
 
 // RetryChanges overrides parts of the spec in the jobs that a retry creates. Zero fields change nothing.
 type RetryChanges struct {
-	Resources  Resources         `json:"resources,omitempty"` // only the named ones change
+	Resources  Resources         `json:"resources,omitempty"` // only the listed resources change
 	GPU        string            `json:"gpu,omitempty"`
 	GPUMemory  Amount            `json:"gpu_mem,omitempty"`
 	RunTimeout core.Duration     `json:"run_timeout,omitzero"`
@@ -110,7 +111,7 @@ type RetryChanges struct {
 	Setup      *Setup            `json:"setup,omitempty"`
 }
 
-// Apply changes a spec, without modifying the maps that it shares with others. A nil c changes nothing.
+// Apply applies the overrides to s, without modifying maps that s shares with other specs. A nil c changes nothing.
 func (c *RetryChanges) Apply(s *JobSpec) {
 	if c == nil {
 		return

@@ -61,7 +61,7 @@ type Registered struct {
 	WorkerID    core.WorkerID `json:"worker_id"`
 	Incarnation uint64        `json:"incarnation"`
 	LeaseTTL    core.Duration `json:"lease_ttl"`
-	Heartbeat   core.Duration `json:"heartbeat"` // interval
+	Heartbeat   core.Duration `json:"heartbeat"` // interval between heartbeats
 	Held        []HeldVerdict `json:"held,omitempty"`
 	// Gossip holds the gossip settings, or nil if the control plane does not gossip.
 	Gossip *core.Gossip `json:"gossip,omitempty"`
@@ -105,12 +105,12 @@ type HeldVerdict struct {
 	TTL          core.Duration     `json:"ttl,omitzero"`      // TTL of the assignment's lease, if any
 }
 
-// ClaimRequest asks for work.
+// ClaimRequest is a worker's request for new assignments.
 type ClaimRequest struct {
 	Incarnation uint64        `json:"incarnation"`
 	ClaimSeq    uint64        `json:"claim_seq"` // starts at 1 in each incarnation and increments with each new claim
-	Want        int           `json:"want"`      // at most MaxBatch
-	Wait        core.Duration `json:"wait"`      // at most 60 s
+	Want        int           `json:"want"`      // number of assignments requested, at most MaxBatch
+	Wait        core.Duration `json:"wait"`      // how long to wait for the first, at most 60 s
 	// Ahead is how many jobs the worker asks for beyond its free slots, if Registered.Ahead. It is
 	// at most MaxBatch. Want may then be 0, and such a claim does not wait.
 	Ahead int `json:"ahead,omitempty"`
@@ -119,7 +119,7 @@ type ClaimRequest struct {
 	Grants bool `json:"grants,omitempty"`
 }
 
-// ClaimReply is a set of assignments.
+// ClaimReply is the response to a [ClaimRequest].
 type ClaimReply struct {
 	Assignments []Assignment `json:"assignments,omitempty"`
 	Epoch       uint64       `json:"epoch"`
@@ -161,7 +161,7 @@ func (a *Assignment) NeedsFetch() bool {
 	return len(a.Spec.Inputs) > 0 || a.Spec.NeedsTrees() || len(a.Checkpoints) > 0 || len(a.Spec.Secrets) > 0 || a.Spec.Actor
 }
 
-// AckRequest accepts assignments.
+// AckRequest is the request with which a worker acknowledges (ACKs) assignments that it will run.
 type AckRequest struct {
 	Incarnation uint64 `json:"incarnation"`
 	Items       []Held `json:"items"`
@@ -231,7 +231,7 @@ type Completion struct {
 	Attached *Attachment `json:"attached,omitempty"`
 }
 
-// Attachment is the whole output and the artifacts of a completion.
+// Attachment holds a job's complete output and artifacts, sent inline with its [Completion].
 type Attachment struct {
 	Stdout []byte   `json:"stdout,omitempty"`
 	Stderr []byte   `json:"stderr,omitempty"`
@@ -241,7 +241,7 @@ type Attachment struct {
 // Outcome is the result of an assignment, as reported by the worker.
 type Outcome string
 
-// The outcomes.
+// The outcomes of an assignment.
 const (
 	OutcomeSucceeded Outcome = "succeeded"
 	OutcomeFailed    Outcome = "failed"
@@ -294,7 +294,7 @@ type LogUpload struct {
 	Skip         bool // the output between the stored bytes and Offset no longer exists and is skipped
 }
 
-// LeaveRequest announces a planned stop.
+// LeaveRequest announces that a worker's agent is shutting down.
 type LeaveRequest struct {
 	Incarnation uint64 `json:"incarnation"`
 	Final       bool   `json:"final"`
@@ -307,8 +307,8 @@ type Heartbeat struct {
 	Seq         uint64 `json:"seq"` // increases with each heartbeat of an incarnation
 	Held        []Held `json:"held,omitempty"`
 	SlotsFree   int    `json:"slots_free"`
-	Keyring     uint64 `json:"keyring,omitempty"` // as Registration.Keyring
-	Load        *Load  `json:"load,omitempty"`    // if Registered.Loads
+	Keyring     uint64 `json:"keyring,omitempty"` // see Registration.Keyring
+	Load        *Load  `json:"load,omitempty"`    // sent only if Registered.Loads is set
 	// Authority is the latest Registered.Authority for which the worker has fetched the CA.
 	Authority uint64 `json:"authority,omitempty"`
 	// Clock is the worker's wall clock, sent if Registered.Clocks. Leases do not depend on it.
@@ -318,7 +318,7 @@ type Heartbeat struct {
 	// Evacuation and Warnings are sent if Registered.Evacuations.
 	Evacuation *Evacuation `json:"evacuation,omitempty"`
 	Warnings   []string    `json:"warnings,omitempty"`
-	// Unfit is why the worker takes no jobs, if Registered.Conditions.
+	// Unfit is the reason why the worker takes no jobs. It is sent only if Registered.Conditions is set.
 	Unfit string `json:"unfit,omitempty"`
 }
 
@@ -332,9 +332,9 @@ type ClockReading struct {
 type HeartbeatReply struct {
 	Epoch      uint64       `json:"epoch"`
 	Directives Directives   `json:"directives"`
-	Keyring    uint64       `json:"keyring,omitempty"`   // as Registered.Keyring
+	Keyring    uint64       `json:"keyring,omitempty"`   // see Registered.Keyring
 	Gossip     *core.Gossip `json:"gossip,omitempty"`    // as Registered.Gossip: it changes with the control plane's address
-	Authority  uint64       `json:"authority,omitempty"` // as Registered.Authority
+	Authority  uint64       `json:"authority,omitempty"` // see Registered.Authority
 	Tunnels    bool         `json:"tunnels,omitempty"`   // tunnel orders are pending; see Registered.Rests
 
 	// Deduct is the time that the worker must subtract from the leases that this reply renews. It is 0 unless the
@@ -353,7 +353,7 @@ type HeartbeatReply struct {
 	Witness *core.WitnessOrder `json:"witness,omitempty"`
 }
 
-// DirectivesRequest waits for directives to change.
+// DirectivesRequest is a worker's long poll for a change in its [Directives].
 type DirectivesRequest struct {
 	Incarnation uint64        `json:"incarnation"`
 	Known       uint64        `json:"known"` // Version of the last directives seen
@@ -367,7 +367,7 @@ type Directives struct {
 	Stop    []StopDirective `json:"stop,omitempty"`
 	Drain   bool            `json:"drain,omitempty"`
 
-	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // Drain is set too
+	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // if this is set, Drain is set too
 	Save     []SaveDirective  `json:"save,omitempty"`
 
 	// Recall is a ClaimSeq. The worker returns every unstarted grant from that claim and from earlier claims.

@@ -14,9 +14,9 @@ import (
 // Batch makes a job behave like a Slurm batch job: it runs in the submitter's directory, writes
 // its output to files there, and gets srun and the SLURM_ environment variables.
 //
-// A worker that sees Dir runs the job in it. Any other worker runs the job in a copy of the
-// spec's Project and keeps the files that it writes as artifacts, or refuses it if there is none.
-// The spec's command names the script, which is one of its inputs.
+// A worker that can access Dir runs the job there. Any other worker runs the job in a copy of the spec's Project, and
+// keeps the files that the job writes as artifacts. If the spec has no Project, such a worker refuses the job. The
+// spec's command is the name of the script, which is one of the job's inputs.
 type Batch struct {
 	Dir  Directory `json:"dir"`
 	Copy bool      `json:"copy,omitempty"` // run in a copy even on a worker that sees Dir
@@ -31,7 +31,7 @@ type Batch struct {
 
 	Signal       string        `json:"signal,omitempty"` // sent when SignalBefore remains until the run timeout
 	SignalBefore core.Duration `json:"signal_before,omitzero"`
-	SignalShell  bool          `json:"signal_shell,omitempty"` // send it to the script instead of srun's tasks
+	SignalShell  bool          `json:"signal_shell,omitempty"` // send Signal to the script instead of srun's tasks
 
 	// Variables are the SLURM_ variables that are known at submission. The worker adds the others.
 	Variables map[string]string `json:"variables,omitempty"`

@@ -13,7 +13,7 @@ import (
 // Verb is the operation that a [BulkRequest] applies to each job.
 type Verb string
 
-// The verbs.
+// The operations that a [BulkRequest] can apply.
 const (
 	VerbCancel     Verb = "cancel"
 	VerbRetry      Verb = "retry"
@@ -32,10 +32,11 @@ type BulkRequest struct {
 	// Cursor is Next from the previous reply. If States is empty, retry selects failed and canceled jobs, and the other
 	// verbs select unfinished jobs.
 	Filter JobFilter `json:"filter,omitzero"`
-	// IDs names jobs and arrays in place of a filter, at most MaxBatch.
+	// IDs lists up to MaxBatch jobs and arrays to act on, as an alternative to Filter.
 	IDs []core.JobID `json:"ids,omitempty"`
-	// Failed narrows a retry by Filter, which may then be empty, to the failed jobs with these numbers, at most MaxBatch.
-	// It skips those that have been retried, retries an array's members as a new array, and refuses other users' dependents.
+	// Failed lists up to MaxBatch job numbers, and restricts a retry to the failed jobs among them. Filter may then be
+	// empty. Such a retry skips jobs that were already retried, retries an array's members as a new array, and refuses
+	// dependent jobs of other users.
 	Failed []uint64 `json:"failed,omitempty"`
 	// DryRun counts the selected jobs without changing them. For a retry by IDs, the reply has an item for each job
 	// that would be refused.
@@ -145,13 +146,13 @@ func (f *JobFilter) Selects(j *Job) bool {
 	return (len(f.States) == 0 || slices.Contains(f.States, j.State)) && (f.Search == "" || j.matches(strings.Fields(strings.ToLower(f.Search))))
 }
 
-// submittedBy reports whether the job's principal, "ROLE:NAME", is user or has that name.
+// submittedBy reports whether user matches the job's principal, either in full ("ROLE:NAME") or by NAME alone.
 func (j *Job) submittedBy(user string) bool {
 	_, name, _ := strings.Cut(j.Principal, ":")
 	return user == name || user == j.Principal
 }
 
-// matches reports whether each of the words, in lower case, is found in the job.
+// matches reports whether the job matches all of the lower-case search words; see JobFilter.Search.
 func (j *Job) matches(words []string) bool {
 	s := &j.Spec
 	text := []string{string(j.ID), s.Name, s.Handler, s.Image, j.QueueName(), j.TenantName()}

@@ -31,7 +31,8 @@ type CheckpointPolicy struct {
 
 // Limits on checkpoints. Sizes are in bytes.
 const (
-	// DefaultCheckpointsKept leaves one to fall back on when the newest is damaged.
+	// DefaultCheckpointsKept is the default for CheckpointPolicy.Keep. The second checkpoint is a fallback in case the
+	// newest is damaged.
 	DefaultCheckpointsKept = 2
 	// MaxCheckpointsKept bounds CheckpointPolicy.Keep.
 	MaxCheckpointsKept = 16
@@ -67,7 +68,7 @@ func (p *CheckpointPolicy) MaxSizeOrDefault() int64 {
 	return p.MaxSize
 }
 
-// validateCheckpoint checks the policy, which may be absent.
+// validateCheckpoint validates the spec's checkpoint policy, if it has one.
 func (s *JobSpec) validateCheckpoint(bad plain.Report) {
 	p := s.Checkpoint
 	if p == nil {

@@ -19,7 +19,7 @@ type Device struct {
 	Vendor  string `json:"vendor,omitempty"`       // "nvidia", "amd" or "intel"
 	Model   string `json:"model,omitempty"`        // as reported by the driver
 	Memory  int64  `json:"memory_bytes,omitempty"` // 0 if unknown
-	Parent  string `json:"parent,omitempty"`       // the UUID of the GPU that an instance is a part of
+	Parent  string `json:"parent,omitempty"`       // for a MIG instance, the UUID of its GPU
 	Profile string `json:"profile,omitempty"`      // MIG profile, such as "1g.10gb"
 
 	Fault string `json:"fault,omitempty"` // the fault that the driver reports; "" if healthy
@@ -39,7 +39,7 @@ const OccupiedLimit = 50
 // MaxDevices bounds Worker.Devices.
 const MaxDevices = 256
 
-// Why returns why the device gets no jobs, or "".
+// Why returns the reason why the device gets no jobs, or "" if it is usable.
 func (d *Device) Why() string {
 	switch {
 	case d.Aside != "":
@@ -61,7 +61,7 @@ func (d *Device) String() string {
 	return s + " (" + strings.TrimSpace(d.Model+" "+d.Profile) + ")"
 }
 
-// Label returns the model as a label's value, as "nvidia-h100-pcie".
+// Label returns the model name formatted as a label value, such as "nvidia-h100-pcie".
 func (d *Device) Label() string {
 	return strings.ToLower(strings.Join(strings.Fields(d.Model), "-"))
 }
@@ -107,8 +107,7 @@ func matchesWords(text string, words []string) bool {
 // variants lists the suffixes that distinguish models with the same number, as in "3090 Ti".
 var variants = []string{"ti", "super", "xt", "xtx", "gre", "d"}
 
-// modelWords splits the name of a model, in lower case: "RTX 3090 Ti" has the
-// words rtx and 3090ti.
+// modelWords splits a GPU model name into lower-case words: "RTX 3090 Ti" has the words rtx and 3090ti.
 func modelWords(name string) []string {
 	fields := strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	var words []string

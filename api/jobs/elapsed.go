@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Elapsed returns the time from the job's first start to its end, or to now while it runs. It
-// stands still while the job is lost or waits for another attempt, and is 0 before the first start.
+// Elapsed returns the time from the job's first start to its end, or to now while it runs. The value does not advance
+// while the job is lost or waits for another attempt, and is 0 before the first start.
 func (j *Job) Elapsed(now time.Time) time.Duration {
 	if j.StartedAt == nil {
 		return 0

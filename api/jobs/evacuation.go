@@ -12,7 +12,7 @@ import (
 // MaxEvacuation is the maximum time limit for an evacuation.
 const MaxEvacuation = 24 * time.Hour
 
-// EvacuationOrder is an operator's evacuation, as the worker receives it.
+// EvacuationOrder is an operator's request to evacuate a worker, in the form that is sent to the worker.
 type EvacuationOrder struct {
 	Deadline time.Time     `json:"deadline"` // Worker.EvacuateBy; it only identifies the order, because clocks differ
 	Left     core.Duration `json:"left"`     // time until the deadline; 0 once it has passed
@@ -36,7 +36,7 @@ type EvacuatedJob struct {
 	State        EvacuatedState    `json:"state"`
 	// Uploaded reports that the job saved a checkpoint when asked, and that the control plane has it.
 	Uploaded bool `json:"uploaded,omitempty"`
-	// AwaitsSave asks the control plane to have member 0 save, and then to stop this member.
+	// AwaitsSave asks the control plane to have member 0 of the multi-node job save a checkpoint, and then to stop this member.
 	AwaitsSave bool   `json:"awaits_save,omitempty"`
 	Detail     string `json:"detail"`
 }
@@ -53,10 +53,10 @@ const (
 	EvacuatedUnsaved    EvacuatedState = "unsaved" // it has left the worker, but its last checkpoint or its result was not stored
 )
 
-// Safe reports whether the job has left the worker with everything that it saved.
+// Safe reports whether the job has left the worker without losing its result or its last checkpoint.
 func (s EvacuatedState) Safe() bool { return s == EvacuatedFinished || s == EvacuatedHandedBack }
 
-// Bounded returns a copy of e that is small enough to keep, or nil if e is nil.
+// Bounded returns a copy of e truncated to the size limits, or nil if e is nil.
 func (e *Evacuation) Bounded() *Evacuation {
 	if e == nil {
 		return nil
@@ -100,8 +100,8 @@ func (t *Attempt) evacuated() int {
 	return slices.IndexFunc(t.Members, func(m JobMember) bool { return m.End == EndPreempted && m.Reason == ReasonEvacuate })
 }
 
-// handedBackLate extends d, the decision on a late completion, for an attempt that was counted
-// as lost although its worker was being evacuated.
+// handedBackLate handles a late completion which shows that an attempt counted as lost was in fact evacuated. It adds
+// events to d that refund the loss and, if the job is still lost, retry it.
 func (c *Complete) handedBackLate(j *Job, d Decision, now time.Time) Decision {
 	d.Events = append(d.Events, JobEvent{JobRefunded, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Cause: CauseOutage}})
 	if j.State == Lost {

@@ -25,7 +25,7 @@ type Explanation struct {
 type Hurdle struct {
 	Code string `json:"code"` // stable and machine-readable
 	Text string `json:"text"` // a human-readable sentence
-	Fix  string `json:"fix"`  // a command that would help; "" if only waiting or the job's owner can
+	Fix  string `json:"fix"`  // a command that would help; "" if only time or the job's owner can fix it
 }
 
 // The [Hurdle] codes that follow from a job's own state. The scheduler package defines more.
@@ -94,7 +94,7 @@ func (j *Job) Explain(now time.Time) Explanation {
 			j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
 		fix := j.retryCommand()
-		if j.Reason == ReasonDependency { // a retry would fail at once; the command finds the job that failed first
+		if j.Reason == ReasonDependency { // a retry would fail at once, so suggest the command that finds the first failed job
 			fix = "entropy explain " + string(j.ID)
 		}
 		add(HurdleFailed, fix, "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
@@ -203,7 +203,7 @@ func lastEnd(j *Job) string {
 	return string(a.End) + plain.Detail(a.Message)
 }
 
-// dependencies names the jobs that a job waits for, at most three of them.
+// dependencies formats up to three of a job's dependencies for a message.
 func dependencies(after []Dependency) string {
 	text := ""
 	for i, d := range after {

@@ -48,7 +48,7 @@ func FuzzDecodeJobEvent(f *testing.F) {
 			}
 			record, err := next.EncodeRecord()
 			if err != nil {
-				continue // a time that JSON cannot hold
+				continue // the job has a time that JSON cannot encode
 			}
 			back, err := jobs.DecodeJob(record, must(next.EncodeSpec()))
 			if err != nil {

@@ -122,7 +122,7 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 	made := a.Count
 	if made > MaxArray {
 		made, a.Rest = ArrayPiece, &ArrayRest{Count: a.Count - ArrayPiece, Replace: s.Array.Replace, Held: s.Hold}
-		last := a.MemberOfRest(a.Last) // it has the longest ID and the longest command
+		last := a.MemberOfRest(a.Last) // the last member has the longest ID and the longest command
 		if err := firstError(core.ValidateID("member", string(last.ID)), last.Spec.Validate()); err != nil {
 			return 0, err
 		}
@@ -267,10 +267,10 @@ func (g *Group) checkCycles(subs []Submission) error {
 type cycleWalk struct {
 	after map[core.JobID][]core.JobID
 	done  map[core.JobID]bool
-	on    map[core.JobID]int // position in the path plus one
+	on    map[core.JobID]int // each job's position in the current path, plus one
 }
 
-// from returns the first cycle that is reached from a job, or nil.
+// from returns the first dependency cycle that is reachable from the job start, or nil.
 func (w *cycleWalk) from(start core.JobID) []core.JobID {
 	type frame struct {
 		id   core.JobID

@@ -63,7 +63,7 @@ type JobSpec struct {
 	RunTimeout   core.Duration `json:"run_timeout,omitzero"`   // 0 means none
 	AckTimeout   core.Duration `json:"ack_timeout,omitzero"`   // 0 means 10 s
 	QueueTimeout core.Duration `json:"queue_timeout,omitzero"` // longest time in pending before the first start; 0 means none
-	Grace        core.Duration `json:"grace,omitzero"`         // between TERM and KILL; 0 means 5 s
+	Grace        core.Duration `json:"grace,omitzero"`         // time between TERM and KILL; 0 means 5 s
 	NotBefore    *time.Time    `json:"not_before,omitempty"`
 	NotAfter     *time.Time    `json:"not_after,omitempty"` // deadline; a job not finished by then fails with ReasonDeadline
 
@@ -79,11 +79,11 @@ type Dependency struct {
 	Job core.JobID `json:"job"`
 	On  string     `json:"on,omitempty"` // OnSuccess (default), OnFailure or OnEnd
 
-	// Into makes the job's artifacts inputs, in a directory of this name. Each member of an array
-	// has a subdirectory named by its index.
+	// Into is the input directory in which the waiting job receives this dependency's artifacts, or "" for none. Each
+	// member of an array gets a subdirectory named after its index.
 	Into string `json:"into,omitempty"`
-	// RetryOf is set only on dependencies that the control plane adds. It names an array whose success, counting
-	// retries, depends on Job.
+	// RetryOf is set only on dependencies that the control plane adds. It is the ID of an array whose success, with
+	// retries taken into account, depends on the job in the Job field.
 	RetryOf core.JobID `json:"retry_of,omitempty"`
 }
 
@@ -94,7 +94,7 @@ const (
 	OnFailure = "failure" // the dependency, or at least one of its members, must fail or be canceled
 )
 
-// NeedsSuccess reports whether the waiting job fails unless the other one succeeds.
+// NeedsSuccess reports whether the dependency must succeed for the waiting job to run.
 func (d *Dependency) NeedsSuccess() bool { return d.On != OnEnd && d.On != OnFailure }
 
 // Input is one file shipped with a job, addressed by its content.
@@ -172,7 +172,7 @@ type Job struct {
 	Activity     *Activity     `json:"activity,omitempty"`      // nil if there are no samples or notices; not persisted
 	Expected     *Expected     `json:"expected,omitempty"`      // nil if there is too little history or the job has ended; not persisted
 
-	Blocked          bool `json:"blocked,omitempty"`      // jobs of Spec.After have not all ended
+	Blocked          bool `json:"blocked,omitempty"`      // some dependencies in Spec.After have not ended
 	PriorityNow      *int `json:"priority_now,omitempty"` // set by Reprioritize, in place of Spec.Priority
 	Held             bool `json:"held,omitempty"`
 	CancelRequested  bool `json:"cancel_requested,omitempty"`
@@ -181,7 +181,7 @@ type Job struct {
 	Attempt  int             `json:"attempt,omitempty"`  // ordinal of the last assignment; a returned grant does not count
 	Failures int             `json:"failures,omitempty"` // counted against Retry.MaxAttempts
 	Losses   int             `json:"losses,omitempty"`   // counted against Retry.MaxLosses
-	LossOn   []core.WorkerID `json:"loss_on,omitempty"`  // distinct workers of the counted losses
+	LossOn   []core.WorkerID `json:"loss_on,omitempty"`  // the distinct workers on which the counted losses occurred
 	Excluded []core.WorkerID `json:"excluded,omitempty"` // workers that refused the job or failed while running it
 
 	Lease     *Lease            `json:"lease,omitempty"`      // the live assignment, if any
@@ -277,7 +277,7 @@ const (
 	MaxJobArtifacts = 10_000
 )
 
-// Clone returns a copy of j that shares nothing Apply may change.
+// Clone returns a copy of j. Calling Apply on the copy does not affect j.
 func (j *Job) Clone() *Job {
 	c := *j
 	c.LossOn = slices.Clone(j.LossOn)
@@ -290,7 +290,7 @@ func (j *Job) Clone() *Job {
 	return &c
 }
 
-// Queue and tenant with their defaults.
+// queue returns the spec's queue, or DefaultQueue if it sets none.
 func (s *JobSpec) queue() string  { return cmp.Or(s.Queue, DefaultQueue) }
 func (s *JobSpec) tenant() string { return cmp.Or(s.Tenant, DefaultTenant) }
 
@@ -316,8 +316,8 @@ func (s *JobSpec) AckTimeoutOrDefault() time.Duration {
 	return cmp.Or(s.AckTimeout.D(), DefaultAckTimeout)
 }
 
-// Retried reports whether the job takes up a retry slot: it is queued or runs
-// after an attempt that failed or was lost, and is not an actor.
+// Retried reports whether the job counts against the limit on concurrent retries. It does if it is pending, assigned or
+// running after a failed or lost attempt, unless it is an actor.
 func (j *Job) Retried() bool {
 	if j.State != Pending && j.State != Assigned && j.State != Running {
 		return false
@@ -472,8 +472,8 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 // jobRecord is Job without its JSON methods. It is the form that the journal stores.
 type jobRecord Job
 
-// EncodeRecord returns the journal's record of j, without the spec, which
-// [Job.EncodeSpec] gives. Equal jobs have equal records, byte for byte.
+// EncodeRecord returns the journal's record of j, without the spec, which [Job.EncodeSpec] encodes separately. Equal
+// jobs have equal records, byte for byte.
 func (j *Job) EncodeRecord() ([]byte, error) { return encodeRecord((*jobRecord)(j)) }
 
 // EncodeSpec returns the journal's form of j.Spec.

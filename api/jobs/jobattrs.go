@@ -61,7 +61,7 @@ type JobAttrs struct {
 // Cause is the reason why a lease ended without a completion.
 type Cause string
 
-// The causes.
+// The reasons why a lease can end without a completion.
 const (
 	CauseLeaseExpired Cause = "lease_expired"
 	CauseWorkerLost   Cause = "worker_lost"

@@ -46,7 +46,7 @@ func (s *JobSpec) Validate() error {
 
 func (s *JobSpec) validateWork(bad plain.Report) {
 	switch {
-	case len(s.Command) == 0 && s.Handler == "" && s.Image == "": // an image has a command of its own
+	case len(s.Command) == 0 && s.Handler == "" && s.Image == "": // an image supplies a default command
 		bad("a command is required, as in: entropy submit -- echo hello")
 	case len(s.Command) > 0 && s.Handler != "":
 		bad("command and handler are mutually exclusive")
@@ -262,8 +262,7 @@ func (s *JobSpec) validateTime(bad plain.Report) {
 	}
 }
 
-// LocalPath reports whether p is a clean relative slash-separated path that
-// stays below where it starts.
+// LocalPath reports whether p is a clean, relative, slash-separated path that does not escape its base directory.
 func LocalPath(p string) bool { return pathFault(p) == "" }
 
 // pathFault returns why p is not a [LocalPath], as the end of a sentence, or "" if it is one.

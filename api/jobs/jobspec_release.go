@@ -21,8 +21,8 @@ func (s *JobSpec) needsNewFileRules() bool {
 		})
 }
 
-// expectsInputsInPlace reports whether the job may look for inputs in its working directory. A
-// command that names ENTROPY_INPUT_DIR does not, unless it only starts a script from there.
+// expectsInputsInPlace reports whether the job may look for inputs in its working directory. A command that mentions
+// ENTROPY_INPUT_DIR is assumed not to, unless it only starts a script from there.
 func (s *JobSpec) expectsInputsInPlace() bool {
 	if len(s.Inputs) == 0 || s.Cwd != "" || s.Handler != "" {
 		return false

@@ -17,7 +17,7 @@ type ChildClaim = actorlog.ChildClaim
 // ReceiveTimeout is a timeout that preceded a [ChildClaim].
 type ReceiveTimeout = actorlog.ReceiveTimeout
 
-// ClaimChildren records claims before their children are created.
+// ClaimChildren records which child jobs belong to an actor's requests, before those jobs are created.
 type ClaimChildren struct {
 	AssignmentID core.AssignmentID
 	actorlog.ActorAttrs
@@ -30,7 +30,7 @@ func (c ClaimChildren) decide(j *Job, now time.Time) (Decision, error) {
 	return one(JobChildrenClaimed, now, JobAttrs{AssignmentID: c.AssignmentID, Actor: &c.ActorAttrs}), nil
 }
 
-// SaveState stores an actor's state and its position in one event.
+// SaveState stores an actor's state and its position in the mailbox, both in one event.
 type SaveState struct {
 	AssignmentID core.AssignmentID
 	Value        json.RawMessage // see CompactMail

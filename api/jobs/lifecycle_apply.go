@@ -186,7 +186,7 @@ func (j *Job) applyFlag(e *JobEvent) {
 		j.PreemptRequested = true
 		if t := j.attempt(e.Attrs.AssignmentID); e.Attrs.Cause == CauseStuck {
 			t.Stuck, t.Message = true, e.Attrs.Message
-		} else if (len(t.Members) > 0 || e.Attrs.Cause == CauseRequeue) && e.Attrs.Message != "" { // workers cannot tell these from preemption
+		} else if (len(t.Members) > 0 || e.Attrs.Cause == CauseRequeue) && e.Attrs.Message != "" { // workers report these stops as preemption
 			t.Message = "stopped " + e.Attrs.Message
 		}
 	case JobHeld:

@@ -178,7 +178,7 @@ func (c *Complete) success(a JobAttrs) JobAttrs {
 func (c *Complete) stopped(j *Job, a JobAttrs, now time.Time) Decision {
 	switch {
 	case (c.Reason == ReasonPreempt || c.Reason == ReasonEvacuate) && !j.Spec.Retry.NoRetry:
-		if t := j.attempt(c.AssignmentID); t != nil && (t.Stuck || t.requeued()) { // its worker cannot tell this from a preemption
+		if t := j.attempt(c.AssignmentID); t != nil && (t.Stuck || t.requeued()) { // the worker reports these stops as preemption, so keep the recorded message
 			a.Message = t.Message
 		}
 		return one(JobPreempted, now, a)
@@ -193,8 +193,7 @@ func (c *Complete) stopped(j *Job, a JobAttrs, now time.Time) Decision {
 	return j.lose(a, true, c.fleet(), now)
 }
 
-// acceptLate applies a completion that arrived after its lease had ended, when
-// nothing later was ACKed.
+// acceptLate applies a completion that arrived after its lease had ended, provided that no later attempt was ACKed.
 func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 	a := c.attrs()
 	a.Late = true

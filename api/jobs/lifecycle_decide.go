@@ -160,7 +160,7 @@ func (c Ack) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, err
 	case j.Lease == nil || j.Lease.AssignmentID != t.AssignmentID:
 		return Decision{}, core.Errorf(core.CodeSuperseded, "assignment %s of job %s has ended (%s)", c.AssignmentID, j.ID, t.End)
-	case len(t.Members) > 0 && !j.Holds(c.AssignmentID): // the next attempt could start before this member stops
+	case len(t.Members) > 0 && !j.Holds(c.AssignmentID): // refuse, or the next attempt could start before this member stops
 		return Decision{}, core.Errorf(core.CodeSuperseded, "member %s of job %s has ended", c.AssignmentID, j.ID)
 	case j.Lease.Acked:
 		return Decision{Repeat: true}, nil
@@ -210,7 +210,7 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 	if j.Lease.Acked {
 		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s was already acknowledged and cannot be refused", c.AssignmentID, j.ID)
 	}
-	if c.Cause == CauseReturned && (j.Attempt > 1 || len(t.Members) > 0) { // only a first assignment can be forgotten
+	if c.Cause == CauseReturned && (j.Attempt > 1 || len(t.Members) > 0) { // only a first, single-node assignment can be erased from the record
 		c.Cause = CauseNoAck
 	}
 	d := one(JobReleased, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: c.WorkerID, Cause: c.Cause,
@@ -309,7 +309,7 @@ func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 	return Decision{}, nil
 }
 
-// lost times out a lost job's wait for its worker.
+// lost handles the timer of a lost job. Once the job has waited long enough for its worker to reconnect, it is retried or fails.
 func (c Wake) lost(j *Job, now time.Time) Decision {
 	if j.RetryAt == nil {
 		return one(JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker did not reconnect within the lost timeout"})

@@ -36,7 +36,7 @@ func (j *Job) Grantable() bool {
 	case j.Attempt > 0, s.Retry.NoRetry, s.Retry.maxLosses() < 2, s.ConcurrencyKey != "", s.Console != nil:
 	case s.Disconnect.Worker == DisconnectStop, s.Disconnect.LateResult == LateDiscard, s.NotAfter != nil:
 	case s.Nodes != nil, s.Resources[ResourceGPU] > 0, len(s.AnyOf) > 0, s.Checkpoint != nil, j.Lineage != nil:
-	case s.NeedsTrees(), len(s.Secrets) > 0, s.Actor, len(s.Inputs) > 0 && s.Array == nil: // the inputs of an array are in the cache
+	case s.NeedsTrees(), len(s.Secrets) > 0, s.Actor, len(s.Inputs) > 0 && s.Array == nil: // an array's inputs are already in the worker's cache
 	default:
 		return s.launchSize() <= maxGrantedSpec
 	}
@@ -125,7 +125,7 @@ func (c EndLease) endGrant(j *Job, now time.Time) Decision {
 	return c.lose(j, now)
 }
 
-// applyReturned forgets a returned grant, which was the job's only assignment.
+// applyReturned erases a returned grant from the job's record. The grant was the job's only assignment.
 func (j *Job) applyReturned() {
 	j.Attempt, j.Attempts, j.Lease, j.LastAcked = 0, nil, nil, ""
 	if !j.Held && !j.CancelRequested {

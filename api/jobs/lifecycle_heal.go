@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// Limits of the remedies for one job. They guarantee that a job which always fails or always hangs comes to an end.
+// Limits on the automatic remedies applied to one job. They guarantee that a job that always fails or always hangs
+// eventually ends.
 const (
 	MaxFailureRefunds = 3
 	MaxStuckRestarts  = 3
@@ -73,15 +74,15 @@ func (j *Job) Remedied() (notes []string) {
 		switch t := &j.Attempts[i]; {
 		case t.Stuck && t.End == EndPreempted:
 			notes = append(notes, fmt.Sprintf("attempt %d was %s", t.Number, t.Message))
-		case t.End == EndFailed && t.Counted == "" && !j.State.Terminal() && j.Actor == nil: // an actor's progress has the same effect
+		case t.End == EndFailed && t.Counted == "" && !j.State.Terminal() && j.Actor == nil: // skip actors, whose progress also clears failures
 			notes = append(notes, fmt.Sprintf("attempt %d does not count as a failure, because worker %s was quarantined", t.Number, t.WorkerID))
 		}
 	}
 	return notes
 }
 
-// FailedOn returns the workers on which an attempt failed or was stuck, sorted. A retry prefers other workers. Of a
-// multi-node attempt, the member that failed first counts. It ignores failures after which an actor has made progress.
+// FailedOn returns the workers on which an attempt failed or was stuck, sorted. A retry prefers other workers. For a multi-node
+// attempt, only the member that failed first counts. FailedOn ignores failures after which an actor has made progress.
 func (j *Job) FailedOn() (workers []core.WorkerID) {
 	for i := range j.Attempts {
 		t := &j.Attempts[i]

@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// patient is a job on one worker.
+// patient is a job under test that runs on one worker.
 type patient struct {
 	*testing.T
 	*Job

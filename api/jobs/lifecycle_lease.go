@@ -38,8 +38,8 @@ type EndLease struct {
 	Unproven bool
 }
 
-// spares reports whether a running job keeps its lease, because its end is not certain and
-// the job must not run twice.
+// spares reports whether a running job should keep its lease, because the attempt may still be alive and the job must
+// not run twice.
 func (c EndLease) spares(s *JobSpec) bool {
 	stops := s.Disconnect.Worker == DisconnectStop
 	return unconfirmedLoss(c.Cause) && stops || c.Unproven && (stops || s.Retry.NoRetry)
@@ -140,8 +140,8 @@ func (c EndLease) confirm(j *Job, now time.Time) Decision {
 	return Decision{Events: []JobEvent{j.afterLoss(c.Message, now)}}
 }
 
-// unconfirmedLoss reports whether c rests on evidence that may be wrong. Gossip can declare a live worker dead (L-4), and a
-// stale registration can arrive after that of the agent that runs the job.
+// unconfirmedLoss reports whether c is based on evidence that may be wrong. Gossip can declare a live worker dead
+// (L-4), and a stale registration can arrive after that of the agent that runs the job.
 func unconfirmedLoss(c Cause) bool { return c == CauseWorkerLost || c == CauseForgotten }
 
 // lose marks the running attempt as lost and decides whether the job retries, waits or fails. The argument a is the
@@ -162,7 +162,7 @@ func (j *Job) lose(a JobAttrs, counted bool, fleet fleetView, now time.Time) Dec
 	spent := losses >= j.Spec.Retry.maxLosses()
 	poisoned := spent && (fleet.nobodyLeft || distinct >= min(2, max(fleet.eligible, 1)))
 	if counted && spent && !poisoned {
-		a.Exclude = true // the next attempt must tell whether the job or this worker is to blame
+		a.Exclude = true // retry elsewhere, to find out whether the job or this worker is at fault
 	}
 	a.Exclude = a.Exclude && !fleet.nobodyLeft
 	a.Incarnation = j.Lease.Incarnation

@@ -52,7 +52,7 @@ func (j *Job) Mail() Mailbox {
 	return *j.Mailbox
 }
 
-// messagesAfter counts the messages that follow a number.
+// messagesAfter returns how many messages in the mailbox have a higher number than the given one.
 func (j *Job) messagesAfter(number uint64) int {
 	gaps := j.ActorRecord().Gaps
 	return int(gaps.Count(j.Mail().Last) - gaps.Count(number))
@@ -76,7 +76,7 @@ type PutMail struct {
 	Principal string
 	Key       string    // see MailAttrs
 	KeySum    uint32    // see MailReply
-	KeySince  time.Time // no older message can have the key
+	KeySince  time.Time // messages older than this cannot have the same Key
 	Delay     time.Duration
 	Floor     uint64 // the message's number must exceed this, because a restore may have lost messages up to it
 }
@@ -220,7 +220,7 @@ func (c *Complete) snoozes(j *Job) bool {
 	return c.Snooze && c.Outcome == OutcomeFailed && c.Reason == ReasonExit && !j.Spec.Retry.NoRetry
 }
 
-// snoozed returns the attrs of an attempt that snoozes.
+// snoozed returns the attributes a with the reason, message and retry time of a snooze filled in.
 func (c *Complete) snoozed(a JobAttrs, now time.Time) JobAttrs {
 	d := min(max(c.RetryAfter.D(), 0), MaxSnooze)
 	a.RetryAt, a.Message, a.ExitCode = new(now.Add(d)), "for "+core.Duration(d).String(), nil

@@ -63,7 +63,7 @@ func (c *Complete) completeMember(j *Job, t *Attempt, now time.Time) (Decision, 
 	return accepted(d), err
 }
 
-// memberEnded records how a member ended. The end of the last one decides the attempt.
+// memberEnded records how a member ended. When the last member ends, it also determines the attempt's outcome.
 func (j *Job) memberEnded(a JobAttrs, fleet fleetView, now time.Time) (Decision, error) {
 	d := one(JobMemberEnded, now, a)
 	n, err := j.Next(d.Events)
@@ -141,7 +141,7 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	case j.PreemptRequested: // members that failed because their peers were stopped do not count as failures
 		a.Outcome, a.Reason, a.Message = "", ReasonPreempt, cmp.Or(t.Message, a.Message)
 		return one(JobPreempted, now, a)
-	case t.evacuated() >= 0 && !j.Spec.Retry.NoRetry: // likewise
+	case t.evacuated() >= 0 && !j.Spec.Retry.NoRetry: // nor do members that failed after a peer was evacuated
 		a.Outcome, a.Reason, a.Message = "", ReasonEvacuate, t.describeMemberEnd(t.evacuated())
 		return one(JobPreempted, now, a)
 	case m.End == EndLost:

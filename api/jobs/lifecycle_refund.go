@@ -69,5 +69,5 @@ func (j *Job) applyRefunded(id core.AssignmentID) {
 			j.refund(t.AssignmentID)
 		}
 	}
-	j.Losses, j.LossOn = 0, nil // also those of attempts that are no longer on record
+	j.Losses, j.LossOn = 0, nil // this also clears the losses of attempts that were dropped from the record
 }

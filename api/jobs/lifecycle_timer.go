@@ -12,12 +12,12 @@ import (
 // maxTimers bounds an actor's delayed messages, because each of its events rewrites their list.
 const maxTimers = 1000
 
-// delay stores a message that gets its number when it is due.
+// delay stores a message for later delivery. The message is numbered only when it is delivered.
 func (c *PutMail) delay(j *Job, now time.Time) (Decision, error) {
 	if len(j.ActorRecord().Timers) >= maxTimers {
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s already has %d delayed messages, which is the limit", j.ID, maxTimers)
 	}
-	at := now.Add(c.Delay).Add(time.Millisecond).Truncate(time.Millisecond) // now was rounded down
+	at := now.Add(c.Delay).Add(time.Millisecond).Truncate(time.Millisecond) // round up, because Decide rounded the current time down
 	return one(JobMessageDelayed, now, JobAttrs{Principal: c.Principal, RetryAt: &at, Actor: new(actorlog.ActorAttrs),
 		Mail: &MailAttrs{Bytes: int64(len(c.Body)), Body: c.Body, From: c.From, Key: c.Key}}), nil
 }

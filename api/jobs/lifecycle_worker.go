@@ -199,7 +199,7 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 	return w.registered(r, now), w.State != "" && w.BootID != r.BootID, nil
 }
 
-// Replace is Register for a new key that has joined under the worker's name after an admin freed it.
+// Replace is like Register, but for a new key that has joined under the worker's name after an admin freed that name.
 func (w *Worker) Replace(r Registration, now time.Time) (events []WorkerEvent, rebooted bool, err error) {
 	if err := r.validate(); err != nil {
 		return nil, false, err
@@ -248,7 +248,7 @@ func (w *Worker) Mark(event, reason string, op core.Operation, now time.Time) []
 }
 
 // Judge records the outcome of a job on a worker that is on probation. A good outcome shortens the probation. A lost
-// job or a worker error quarantines the worker again, with why as the reason.
+// job or a worker error quarantines the worker again, and the argument why is recorded as the reason.
 func (w *Worker) Judge(good bool, why string, now time.Time) []WorkerEvent {
 	if w.Probation == 0 {
 		return nil

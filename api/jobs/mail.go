@@ -33,7 +33,7 @@ type Mail struct {
 	Sender string          `json:"sender"`         // the principal that sent it
 	SentAt time.Time       `json:"sent_at"`
 	Seq    uint64          `json:"seq,omitempty"` // position in the journal
-	// Ended is set for a child-end notice, and is the final state of the child From; see MailQuery.Ends.
+	// Ended is set only for a child-end notice. It is the final state of the child job identified by From; see MailQuery.Ends.
 	Ended State `json:"ended,omitempty"`
 }
 
@@ -64,7 +64,7 @@ type MailQuery struct {
 	WhileChildren bool
 	// Ends, if set, adds the child-end notices after this Mail.Seq that the saved state does not cover.
 	Ends *uint64
-	// Confirm marks the messages through After as read, without fetching any.
+	// Confirm marks the messages up to and including number After as read, without fetching any.
 	Confirm bool
 	// Timeout is how long the actor waits over all its queries; nil means no limit.
 	Timeout *time.Duration
@@ -91,7 +91,7 @@ type MailReply struct {
 	KeySum uint32 `json:"key_sum,omitempty"`
 }
 
-// CheckKey returns an error if r does not belong to the message that was sent with a key. After a
+// CheckKey returns an error if r does not belong to the message that was sent with the given idempotency key. After a
 // restore, a lost job may be submitted again, and then reuses its message numbers.
 func (r MailReply) CheckKey(key string) error {
 	if r.KeySum == 0 || key == "" || r.KeySum == crc32.ChecksumIEEE([]byte(key)) {
@@ -105,7 +105,7 @@ type MailDone struct {
 	Through uint64 `json:"through"` // number of the last message to mark
 }
 
-// SignalRequest asks for a signal to a running command.
+// SignalRequest is a request to send a signal to a running command.
 type SignalRequest struct {
 	Signal string `json:"signal"` // such as USR1 or SIGUSR1
 	// Steps sends the signal to the tasks that srun runs in a job with [Batch], instead of the script.

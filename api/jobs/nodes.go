@@ -74,7 +74,7 @@ func (n *Nodes) UnmarshalJSON(b []byte) error {
 		return json.Unmarshal(b, (*plain)(n))
 	}
 	text := string(b)
-	_ = json.Unmarshal(b, &text) // a number stays as it is
+	_ = json.Unmarshal(b, &text) // unquotes a string; for a number this fails and leaves text unchanged
 	parsed, err := ParseNodes(text)
 	if err == nil {
 		*n = *parsed
@@ -217,7 +217,7 @@ func (t *Attempt) PerHost() []Attempt {
 	return list
 }
 
-// Assignments returns the assignments of an attempt: one, or those of all its members.
+// Assignments returns the attempt's assignment ID or, for a multi-node attempt, the IDs of all its members.
 func (t *Attempt) Assignments() []core.AssignmentID {
 	if len(t.Members) == 0 {
 		return []core.AssignmentID{t.AssignmentID}
@@ -241,7 +241,7 @@ func (j *Job) Holds(id core.AssignmentID) bool {
 	return m != nil && m.End == ""
 }
 
-// Holder returns the worker of an assignment that the job holds, else ""; see [Job.Holds].
+// Holder returns the worker that has a live assignment, or "" if the assignment is not live; see [Job.Holds].
 func (j *Job) Holder(id core.AssignmentID) core.WorkerID {
 	switch {
 	case !j.Holds(id):
@@ -252,7 +252,7 @@ func (j *Job) Holder(id core.AssignmentID) core.WorkerID {
 	return j.Lease.WorkerID
 }
 
-// Members returns the members of the live attempt of a job on several hosts, else nil.
+// Members returns the members of a multi-node job's live attempt, or nil if there is no such attempt.
 func (j *Job) Members() []JobMember {
 	if j.Lease == nil || j.Spec.Nodes == nil {
 		return nil
@@ -365,7 +365,7 @@ func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 	return a
 }
 
-// Places returns where the members of the live attempt are, by rank, once all have accepted.
+// Places returns the locations of the live attempt's members, by rank, once all have ACKed.
 func (j *Job) Places() []MemberPlace {
 	if j.Lease == nil || !j.Lease.Acked {
 		return nil

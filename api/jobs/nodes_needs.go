@@ -13,7 +13,7 @@ import (
 
 // This file matches the requirements of a multi-node job's members against workers.
 
-// validateMembers checks the members' own needs.
+// validateMembers validates the per-member requirements in Nodes.Members.
 func (n *Nodes) validateMembers(bad plain.Report) {
 	for rank, m := range n.Members[:min(len(n.Members), MaxMembers)] {
 		what := fmt.Sprintf("nodes.members[%d].", rank)
@@ -75,7 +75,8 @@ func (w *Worker) Places(s *JobSpec) (most int) {
 	return most
 }
 
-// Needed returns those of the members' workers without which the job could not run.
+// Needed returns the workers of the job's current members that are indispensable: without any one of them, the
+// remaining workers could not run the job.
 func (j *Job) Needed(workers iter.Seq[*Worker]) (list []core.WorkerID) {
 	for _, m := range j.Members() {
 		if !slices.Contains(list, m.WorkerID) && j.NobodyLeft(workers, m.WorkerID) {

@@ -91,7 +91,7 @@ func (r *several) gather() {
 	}
 }
 
-// end ends one of the members that run.
+// end ends one of the running members.
 func (r *several) end() {
 	ids := make([]core.AssignmentID, 0, len(r.running))
 	for id := range r.running {

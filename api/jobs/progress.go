@@ -42,7 +42,7 @@ func ParseProgress(text string) *Progress {
 	return &p
 }
 
-// Bounded returns p without negative numbers, and with a note that is not too long.
+// Bounded returns a copy of p with no negative numbers, and with its note truncated to [MaxProgressNote].
 func (p Progress) Bounded() Progress {
 	p.Done, p.Total = max(p.Done, 0), max(p.Total, 0)
 	if len(p.Note) > MaxProgressNote {

@@ -166,7 +166,7 @@ func (s *JobSpec) validateSetup(bad plain.Report) {
 	}
 }
 
-// JobResults are the artifacts of the jobs that an assignment takes as inputs.
+// JobResults lists the artifacts of other jobs that an assignment receives as inputs.
 type JobResults struct {
 	Inputs []Input `json:"inputs"`
 	// Directory tells the worker of a batch job how to restore its copy from the inputs. The format is internal.

@@ -327,7 +327,7 @@ func (r *randomJob) checkEvents(t fataler, cmd jobs.JobCommand, d jobs.Decision)
 	}
 }
 
-// checkWake compares Wake with what WakeAt had announced.
+// checkWake checks that the decision of a Wake command is consistent with the time that WakeAt returned.
 func (r *randomJob) checkWake(t fataler, cmd jobs.JobCommand, d jobs.Decision, at time.Time) {
 	t.Helper()
 	if _, ok := cmd.(jobs.Wake); !ok {

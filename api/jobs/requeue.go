@@ -26,7 +26,7 @@ type Requeue struct {
 	Restored             bool   // the job is an actor whose mailbox may have been rolled back
 }
 
-// requeueMessage follows the word "stopped" in the attempt's message.
+// requeueMessage is the default reason for a requeue. The attempt's message is "stopped " followed by this text.
 const requeueMessage = "because a user requeued the job"
 
 func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {

@@ -96,7 +96,7 @@ func (a *Amount) UnmarshalJSON(b []byte) (err error) {
 // Resources maps resource names to amounts. It describes a capacity, a request or a reservation.
 type Resources map[string]Amount
 
-// Fits reports whether need is within r.
+// Fits reports whether r has at least the amount of each resource that is listed in need.
 func (r Resources) Fits(need Resources) bool {
 	for name, n := range need {
 		if r[name] < n {
@@ -135,7 +135,7 @@ func (n *Need) Takes(w *Worker, d *Device) bool {
 	}
 	if label := n.Require[ResourceGPU]; label != "" && label != d.Label() &&
 		slices.ContainsFunc(w.Devices, func(o Device) bool { return o.Label() == label }) {
-		return false // the label names another of the worker's models
+		return false // the label selects a different GPU model on this worker
 	}
 	return d.Suits(n.GPU, n.GPUMemory)
 }

@@ -14,7 +14,8 @@ type RestrictionKind string
 
 // The kinds of restrictions.
 const (
-	// RestrictQuarantined gives the worker none of the tenant's jobs until Until, and then one at a time.
+	// RestrictQuarantined gives the worker none of the tenant's jobs before the time Restriction.Until, and one at a
+	// time after that.
 	RestrictQuarantined RestrictionKind = "quarantined"
 	// RestrictSlow withholds the jobs that a faster worker would finish sooner.
 	RestrictSlow RestrictionKind = "slow"
@@ -46,7 +47,7 @@ func (r *Restriction) Describe(now time.Time) string {
 	return fmt.Sprintf("%s for tenant %s: %s; %s", r.Kind, r.Tenant, r.Reason, trial)
 }
 
-// Restricted returns the worker's restriction of a kind for a tenant, or nil. The caller must not change it.
+// Restricted returns the worker's restriction of the given kind for a tenant, or nil. The caller must not change it.
 func (w *Worker) Restricted(kind RestrictionKind, tenant string) *Restriction {
 	for i := range w.Restrictions {
 		if r := &w.Restrictions[i]; r.Kind == kind && r.Tenant == tenant {

@@ -64,8 +64,7 @@ func (p RetryPolicy) Delay(n int, seed string) time.Duration {
 	return time.Duration(span/2 + span/2*jitter)
 }
 
-// mix spreads every bit of h over all others (the finalizer of MurmurHash3):
-// FNV leaves seeds that differ only at their end close together.
+// mix applies the MurmurHash3 finalizer to h. It is needed because FNV gives similar hashes to seeds that differ only at the end.
 func mix(h uint64) uint64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd

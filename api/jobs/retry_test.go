@@ -24,7 +24,7 @@ func TestDelay(t *testing.T) {
 	}
 }
 
-// proves J-7: jobs that failed together do not return together, even if their names are alike
+// proves J-7: jobs that failed together are not retried together, even if their names are alike
 func TestDelaySpreads(t *testing.T) {
 	p := jobs.RetryPolicy{Backoff: core.Duration(time.Second)}
 	const bins, total = 10, 1000
@@ -32,7 +32,7 @@ func TestDelaySpreads(t *testing.T) {
 		func(i int) (string, int) {
 			return "array." + string(rune('0'+i/100)) + string(rune('0'+i/10%10)) + string(rune('0'+i%10)), 1
 		},
-		func(i int) (string, int) { return "one", i + 20 }, // all at the cap
+		func(i int) (string, int) { return "one", i + 20 }, // every delay has reached the backoff cap
 	} {
 		var count [bins]int
 		for i := range total {

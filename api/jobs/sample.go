@@ -10,11 +10,11 @@ import (
 // journaled. A nil field could not be measured.
 type Sample struct {
 	CPUs    *float64       `json:"cpus,omitempty"`          // cores in use since the previous sample
-	CPUTime *core.Duration `json:"cpu_time,omitempty"`      // since the start
+	CPUTime *core.Duration `json:"cpu_time,omitempty"`      // CPU time since the attempt started
 	Memory  *int64         `json:"memory_bytes,omitempty"`  // resident; pages that its processes share count once
-	Read    *int64         `json:"read_bytes,omitempty"`    // from files and pipes, since the start
-	Written *int64         `json:"written_bytes,omitempty"` // to files and pipes, since the start
-	Output  *int64         `json:"output_bytes,omitempty"`  // standard output and error, since the start
+	Read    *int64         `json:"read_bytes,omitempty"`    // bytes read from files and pipes since the attempt started
+	Written *int64         `json:"written_bytes,omitempty"` // bytes written to files and pipes since the attempt started
+	Output  *int64         `json:"output_bytes,omitempty"`  // bytes of standard output and error since the attempt started
 	GPUs    []GPUSample    `json:"gpus,omitempty"`
 
 	Quiet   *core.Duration `json:"quiet,omitempty"`   // time since its last activity
@@ -31,12 +31,12 @@ type GPUSample struct {
 
 // Activity is the control plane's view of a job's resource use.
 type Activity struct {
-	Total   *Sample     `json:"total,omitempty"`   // of a running job; a figure is nil unless all running members report it
-	Members []Sample    `json:"members,omitempty"` // of a running multi-node job, by rank
+	Total   *Sample     `json:"total,omitempty"`   // total for a running job; a figure is nil unless all running members report it
+	Members []Sample    `json:"members,omitempty"` // one sample per member of a running multi-node job, by rank
 	Notices []JobNotice `json:"notices,omitempty"`
 }
 
-// JobNotice is an observation for a job's owner.
+// JobNotice tells a job's owner about a possible problem, such as an idle GPU.
 type JobNotice struct {
 	Kind string `json:"kind"` // "stuck", "quiet" or "idle_gpu" while the job runs; "sizing" after it has succeeded
 	Text string `json:"text"`
@@ -47,7 +47,7 @@ type SampleSeries struct {
 	Points []SamplePoint `json:"points"`
 }
 
-// SamplePoint is the use of all members of a job at one time. A nil field could not be measured.
+// SamplePoint is the resource use of all members of a job at one time. A nil field could not be measured.
 type SamplePoint struct {
 	At      time.Time `json:"at"`
 	CPUs    *float64  `json:"cpus,omitempty"`

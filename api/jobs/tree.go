@@ -67,7 +67,7 @@ func (j *Job) DescendsFrom(actor *Job) bool {
 	return slices.Contains(j.Ancestors(), actor.ID) && j.TenantName() == actor.TenantName() && (j.Number == 0 || j.Number > actor.Number)
 }
 
-// EndsDescendants reports whether j is an actor that was canceled or has failed.
+// EndsDescendants reports whether j's descendants must end, because j is an actor that was canceled or has failed.
 func (j *Job) EndsDescendants() bool {
 	return j.Spec.Actor && (j.CancelRequested || j.State == Canceled || j.State == Failed)
 }
@@ -108,7 +108,8 @@ func SpawnerFrom(ctx context.Context) Spawner {
 	return s
 }
 
-// CheckChildPriority refuses a priority that j may not give to a descendant.
+// CheckChildPriority returns CodeForbidden if priority is too high for a descendant of j: it must not exceed the higher
+// of j's submitted and current priorities.
 func (j *Job) CheckChildPriority(priority int) error {
 	if most := max(j.Spec.Priority, j.Priority()); priority > most {
 		return core.Errorf(core.CodeForbidden, "permission denied: job %s has priority %d, so it cannot give a descendant priority %d", j.ID, most, priority)

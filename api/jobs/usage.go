@@ -2,7 +2,8 @@ package jobs
 
 import "github.com/entropy-fabric/entropy/api/core"
 
-// Usage is what the operating system counted for an attempt's processes. If both CPU times are 0, they are unknown.
+// Usage is the resource use that the operating system measured for an attempt's processes. If both CPU times are 0,
+// they are unknown.
 type Usage struct {
 	UserCPU   core.Duration `json:"user_cpu,omitzero"`
 	SystemCPU core.Duration `json:"system_cpu,omitzero"`

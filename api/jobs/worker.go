@@ -67,8 +67,7 @@ func (w *Worker) Capacity() int {
 	return w.Slots
 }
 
-// ProbationJobs is how many jobs must end well, one at a time, before a worker
-// that was quarantined is trusted again.
+// ProbationJobs is how many jobs must succeed, one at a time, before a worker that was quarantined is trusted again.
 const ProbationJobs = 3
 
 // LabelContainer is the label of workers that run container images. Its value is
@@ -105,7 +104,7 @@ func (w *Worker) Offers(s *JobSpec) bool {
 	return slices.ContainsFunc(s.Needs(), func(n Need) bool { return w.Carries(n.Require) && w.Resources.Fits(n.Resources) && n.hasGPUs(w) })
 }
 
-// Clone returns a copy of w that shares nothing Apply may change.
+// Clone returns a copy of w. Calling Apply on the copy does not affect w.
 func (w *Worker) Clone() *Worker {
 	c := *w
 	c.PastNonces = slices.Clone(w.PastNonces)

@@ -63,7 +63,7 @@ func (h WorkerHost) place() string { return h.BootID + "/" + h.Origin.Device + "
 // plainPath matches the paths that need no quotes in a shell.
 var plainPath = plain.LazyRegexp(`^[\w/.@+-]+$`)
 
-// CopyAdvice explains how the copy at h becomes a worker of its own.
+// CopyAdvice returns instructions for turning the copied data directory at h into a separate worker.
 func (h WorkerHost) CopyAdvice() string {
 	data := ""
 	switch dir := h.Origin.Directory; {
@@ -78,7 +78,7 @@ func (h WorkerHost) CopyAdvice() string {
 // maxDisplaced bounds Worker.Displaced.
 const maxDisplaced = 4
 
-// displacedBy returns Worker.Displaced as it is after a registration.
+// displacedBy returns the value that w.Displaced will have after the registration r.
 func (w *Worker) displacedBy(r *Registration) []string {
 	host := r.Host()
 	if w.State == "" || w.KeyHash != r.KeyHash {

@@ -125,7 +125,7 @@ func (f *cronField) parse(text string) (set uint64, why string) {
 	return set, ""
 }
 
-// value reads one value, or returns -1.
+// value parses one number or name in a cron field. It returns -1 if s is invalid.
 func (f *cronField) value(s string) int {
 	if len(s) == 3 && f.names != "" {
 		if i := strings.Index(f.names, strings.ToLower(s)); i >= 0 && i%3 == 0 {
@@ -138,7 +138,7 @@ func (f *cronField) value(s string) int {
 	return -1
 }
 
-// number reads decimal digits, or returns -1.
+// number parses a string of decimal digits. It returns -1 if s is invalid.
 func number(s string) int {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || len(s) > 2 {

@@ -28,7 +28,7 @@ type ScheduleSpec struct {
 	Overlap    Overlap `json:"overlap,omitempty"`      // allow or skip; "" means allow
 
 	Job   jobs.JobSpec    `json:"job,omitzero"`
-	Array *jobs.ArraySpec `json:"array,omitempty"` // each firing is an array of jobs like Job
+	Array *jobs.ArraySpec `json:"array,omitempty"` // if set, each firing submits an array with Job as its template
 	Hold  bool            `json:"hold,omitempty"`  // create each job on hold
 
 	// Action is the envelope, without an ID, of an action to request instead of submitting a job.

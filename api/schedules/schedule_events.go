@@ -50,7 +50,7 @@ func (s *ScheduleSpec) Create(old *Schedule, principal string, op core.Operation
 	return s.CreateAs(s.Name, old, principal, op, now)
 }
 
-// CreateAs is Create under an entity name; see [Schedule.EntityName].
+// CreateAs is like Create, but records the events under the given entity name; see [Schedule.EntityName].
 func (s *ScheduleSpec) CreateAs(entityName string, old *Schedule, principal string, op core.Operation, now time.Time) ([]core.Event, error) {
 	if old != nil && !old.Deleted {
 		if same(s.timeless(), old.timeless()) {

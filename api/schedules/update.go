@@ -17,8 +17,8 @@ type ScheduleUpdater interface {
 	// Zero fields of change are left as they are. Job, Array and Hold are replaced together.
 	// A new cron expression or time zone applies from now on.
 	//
-	// It returns CodeNotFound, or CodeInvalid, which includes a change of the tenant and a
-	// change between a job and an action.
+	// It returns CodeNotFound for an unknown schedule and CodeInvalid for an invalid change. Changing the tenant, or
+	// switching between a job and an action, is invalid.
 	UpdateSchedule(ctx context.Context, change ScheduleSpec, op core.Operation) (ScheduleInfo, error)
 }
 

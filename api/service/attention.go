@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// Attention lists the problems that need a person. The control plane decides what they
-// are, so that entropy status, entropy top and the web console agree.
+// Attention lists the problems that need a person's attention. The control plane compiles the list, so that entropy
+// status, entropy top and the web console agree.
 type Attention struct {
 	Concerns []Concern `json:"concerns"` // grouped by kind, the alarms and workers first
 	Omitted  int       `json:"omitted"`  // further concerns that are not listed
@@ -48,7 +48,7 @@ const (
 	ConcernAnomaly ConcernKind = "anomaly"
 )
 
-// Concern is one problem that needs a person.
+// Concern is one problem that needs a person's attention.
 type Concern struct {
 	Kind ConcernKind `json:"kind"`
 	// Key identifies the concern for as long as it lasts.

@@ -19,7 +19,7 @@ type DiskService interface {
 	DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error)
 }
 
-// DiskUsage is what a tenant stores, in bytes. Identical inputs and artifacts count once.
+// DiskUsage is the disk space that a tenant uses, in bytes. Identical inputs and artifacts count once.
 type DiskUsage struct {
 	Tenant string `json:"tenant"`
 	Limit  int64  `json:"limit"` // see TenantPolicy.MaxDisk; 0 means none
@@ -37,11 +37,11 @@ type DiskUsage struct {
 	// finished actions. It is not part of Total, but the journal holds it until they are pruned.
 	Unpruned int64 `json:"unpruned"`
 
-	// Largest are the jobs and arrays that store most, the largest first.
+	// Largest lists the jobs and arrays that use the most space, largest first.
 	Largest []JobDiskUsage `json:"largest"`
 }
 
-// JobDiskUsage is what one job or array stores, including files that it shares with others.
+// JobDiskUsage is the disk space that one job or array uses, including files that it shares with others.
 type JobDiskUsage struct {
 	ID       core.JobID `json:"id"`
 	Name     string     `json:"name,omitempty"`

@@ -20,7 +20,7 @@ type FailoverAttrs struct {
 	Cause string `json:"cause"`          // human-readable
 }
 
-// failover is the document of a failover.
+// failover is the [core.Document] that records one failover.
 type failover struct {
 	ID      string `json:"id"`
 	Version uint64 `json:"version"`

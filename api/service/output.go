@@ -2,8 +2,8 @@ package service
 
 import "github.com/entropy-fabric/entropy/api/core"
 
-// CheckWhole returns CodeConflict if the answer to q shows that output is missing: it was longer
-// than the limit, the worker could not write it, or retention has removed it.
+// CheckWhole returns CodeConflict if c, the response to q, shows that output is missing: it was longer than the limit,
+// the worker could not write it, or retention has removed it.
 func (c *LogChunk) CheckWhole(q LogQuery) error {
 	switch {
 	case c.Pruned:

@@ -50,7 +50,7 @@ type Policy struct {
 	Remedies string `json:"remedies,omitempty"`
 	// NoRequeue makes --no-requeue the default of sbatch.
 	NoRequeue bool `json:"no_requeue,omitempty"`
-	// MultiNodeLease is the lease of new attempts of multi-node jobs, if it exceeds the usual one. 0 means
+	// MultiNodeLease is the lease TTL for new attempts of multi-node jobs, if it is longer than the normal TTL. 0 means
 	// one minute, unless the control plane's lease TTL is below its default.
 	MultiNodeLease core.Duration `json:"multi_node_lease,omitzero"`
 	// QuietAfter is how long a running job may show no activity before its owner is told. 0 means 15 minutes.
@@ -92,7 +92,7 @@ type TenantPolicy struct {
 	MaxPriority *int `json:"max_priority,omitempty"`
 }
 
-// CheckPriority returns CodeForbidden if a tenant's jobs may not have a priority.
+// CheckPriority returns CodeForbidden if priority exceeds the tenant's MaxPriority.
 func (p *Policy) CheckPriority(tenant string, priority int) error {
 	if most := p.Tenants[tenant].MaxPriority; most != nil && priority > *most {
 		return core.Errorf(core.CodeForbidden, "priority %d is above the limit of %d for tenant %s", priority, *most, tenant).
@@ -220,8 +220,7 @@ func (p *Policy) Validate() error {
 	return core.Errorf(core.CodeInvalid, "policy: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; "))
 }
 
-// Change returns the event that replaces p by next, and the policy after it. The
-// caller has validated next.
+// Change returns the change that replaces p with the policy next, which the caller must have validated.
 func (p *Policy) Change(next Policy, principal string, op core.Operation, now time.Time) (core.Event, *Policy, error) {
 	next.Version = p.Version + 1
 	attrs, err := json.Marshal(policyAttrs{&next, principal, plain.Cut(op.Reason), op.ID})

@@ -82,7 +82,7 @@ func (r *Retention) Remove(rule RetentionRule) {
 	r.Rules = slices.DeleteFunc(slices.Clone(r.Rules), func(o RetentionRule) bool { return o.SameJobs(&rule) })
 }
 
-// Pins reports whether a job is pinned, itself, through its array, or through the array that it retries.
+// Pins reports whether a job is pinned, either directly or because its array, or the array that it retries, is pinned.
 func (r *Retention) Pins(j *jobs.Job) bool {
 	return slices.Contains(r.Pinned, j.ID) || j.Spec.Array != nil && slices.Contains(r.Pinned, j.Spec.Array.Of) ||
 		j.Spec.RetryOf != "" && slices.Contains(r.Pinned, j.OriginalArray())

@@ -108,8 +108,8 @@ type WorkerService interface {
 	// Refuse returns assignments that were not ACKed, and excludes the worker from each job unless the refusal is
 	// transient. It is idempotent.
 	Refuse(ctx context.Context, r jobs.RefuseRequest) ([]jobs.ItemResult, error)
-	// Heartbeat renews the leases of the assignments it names. It never waits
-	// for the journal. A repeated or older Seq changes nothing.
+	// Heartbeat renews the leases of the assignments that the heartbeat lists. It never waits for the journal. A
+	// repeated or older Seq changes nothing.
 	Heartbeat(ctx context.Context, h jobs.Heartbeat) (jobs.HeartbeatReply, error)
 	// Directives blocks until the worker's directives differ from Known, or Wait
 	// has passed, and returns them.
@@ -142,7 +142,7 @@ type JobPage struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next string      `json:"next,omitempty"` // "" on the last page
 
-	// SortedAmong is set if the list is too long to sort: it then covers only this many of the newest rows.
+	// SortedAmong is set if the list is too long to sort in full. Only this many of the newest rows are then included.
 	SortedAmong int `json:"sorted_among,omitempty"`
 	// Folded maps a listed array member to the indexes, in ascending order, of the members that JobFilter.Fold merged
 	// into it.
@@ -198,7 +198,7 @@ type WorkerInfo struct {
 
 	// Copies lists the other hosts that recently presented this worker's key and were refused.
 	Copies []jobs.WorkerHost `json:"copies,omitempty"`
-	// Evacuation is the report in its last heartbeat; nil if it is not being evacuated.
+	// Evacuation is the evacuation report from the worker's last heartbeat, or nil if the worker is not being evacuated.
 	Evacuation *jobs.Evacuation `json:"evacuation,omitempty"`
 	// Warnings lists the warnings in the last heartbeat, such as an unresponsive UPS.
 	Warnings []string `json:"warnings,omitempty"`

@@ -27,8 +27,8 @@ type UsageRow struct {
 
 	CPUHours         float64  `json:"cpu_hours"`          // reserved; a job that requests no CPUs counts as one
 	CPUMeasuredHours float64  `json:"cpu_measured_hours"` // the part of CPUHours whose use is known
-	CPUUsedHours     *float64 `json:"cpu_used_hours"`     // CPU time within that part
-	CPUEfficiency    *float64 `json:"cpu_efficiency"`     // used divided by measured
+	CPUUsedHours     *float64 `json:"cpu_used_hours"`     // CPU time actually used during CPUMeasuredHours
+	CPUEfficiency    *float64 `json:"cpu_efficiency"`     // CPUUsedHours divided by CPUMeasuredHours
 	CPULostHours     float64  `json:"cpu_lost_hours"`     // reserved by failed, lost and stuck attempts after their last checkpoint
 
 	GPUHours         float64  `json:"gpu_hours"`

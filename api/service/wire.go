@@ -55,7 +55,7 @@ type WorkerRequest struct {
 // PriorityRequest is the body of a request to change a job's priority.
 type PriorityRequest struct {
 	Priority int    `json:"priority"`
-	ID       string `json:"operation_id,omitempty"` // as Operation.ID
+	ID       string `json:"operation_id,omitempty"` // see Operation.ID
 	Reason   string `json:"reason,omitempty"`
 }
 

@@ -16,7 +16,8 @@ import (
 // copyDir is the staging directory for the files of a shipped directory.
 const copyDir = "saving/directory"
 
-// addDirectory adds the changed files of a shipped directory to the checkpoint in entryDir, unless it has them.
+// addDirectory adds the files that a batch job changed in its shipped directory (its copy of the submitter's directory)
+// to the checkpoint in entryDir. It does nothing if the checkpoint already contains them.
 func (d Dir) addDirectory(name string, limit int64) error {
 	running, err := jobcopy.Checkpointed.Read(d.work)
 	if running == nil || err != nil {

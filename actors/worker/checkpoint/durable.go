@@ -62,8 +62,8 @@ func flush(work *os.Root, name string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// sync flushes a tree and the directory that holds it. It skips what cannot be opened or is
-// not a regular file: a checkpoint with such files is refused anyway.
+// sync flushes a tree and the directory that holds it. It skips special files and files that cannot be opened, because
+// a checkpoint with such files is refused anyway.
 func (d Dir) sync(tree, parent string) error {
 	return d.within(func(work *os.Root) error {
 		info, err := work.Lstat(tree)

@@ -115,7 +115,7 @@ func (r *remote) OpenCheckpointPart(_ context.Context, _ entropy.JobID, _ entrop
 	return io.NopCloser(bytes.NewReader(b)), nil
 }
 
-// attempt is one assignment's workspace and saver.
+// attempt holds the workspace and the Saver of one assignment under test.
 type attempt struct {
 	*Saver
 	t    testing.TB
@@ -135,7 +135,7 @@ func newAttemptIn(t testing.TB, work string, maxSize int64) *attempt {
 	return &attempt{New(conf), t, d, conf}
 }
 
-// mark writes files into a directory and renames it into ready/.
+// mark creates a checkpoint as a job would: it writes files into a directory and renames that into ready/.
 func (a *attempt) mark(name string, files map[string]string) {
 	a.t.Helper()
 	dir := filepath.Join(a.dir.Job(), "next")

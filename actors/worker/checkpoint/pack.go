@@ -129,7 +129,7 @@ func (p *plan) build(pack []segment, buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// manifest returns the manifest, once the names of the new packs are known.
+// manifest builds the checkpoint's manifest. The argument sent identifies the uploaded packs, in the order of p.send.
 func (p *plan) manifest(sent []entropy.CheckpointPart) (*entropy.CheckpointManifest, error) {
 	if len(sent) != len(p.send) {
 		return nil, fmt.Errorf("%d packs of %d were sent", len(sent), len(p.send))

@@ -56,7 +56,7 @@ func (d Dir) Thin() error {
 
 // readyBefore returns the entries among names that arrived in ready/ before t.
 func (d Dir) readyBefore(names []string, t time.Time) (old []string) {
-	_ = d.within(func(work *os.Root) error { // without a workspace there are none
+	_ = d.within(func(work *os.Root) error { // if the workspace is missing, there are no entries
 		old = slices.DeleteFunc(names, func(name string) bool {
 			fi, err := work.Lstat(readyDir + "/" + name)
 			return err != nil || !system.FileOf(fi).Changed.Before(t)
@@ -66,7 +66,7 @@ func (d Dir) readyBefore(names []string, t time.Time) (old []string) {
 	return old
 }
 
-// drop removes entries of ready/.
+// drop deletes the named entries from ready/.
 func (d Dir) drop(names []string) error {
 	return d.within(func(work *os.Root) (err error) {
 		for _, name := range names {

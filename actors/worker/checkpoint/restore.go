@@ -153,8 +153,8 @@ type place struct {
 	entropy.Chunk
 }
 
-// write makes the directories and files, and fills them pack by pack: each is
-// fetched once, however many files share it.
+// write creates the checkpoint's directories and files, and then fills the files one pack at a time. Each pack is
+// downloaded once, however many files use it.
 func (r *restoring) write(ctx context.Context) error {
 	places := make([][]place, len(r.m.Packs))
 	for i := range r.m.Files {
@@ -247,7 +247,7 @@ func (r *restoring) setModes() error {
 			return localFault(err)
 		}
 	}
-	for i := range slices.Backward(r.m.Dirs) { // in lexical order, each follows its parent
+	for i := range slices.Backward(r.m.Dirs) { // Dirs is sorted, so each directory comes after its parent
 		if err := r.root.Chmod(filepath.FromSlash(r.m.Dirs[i].Path), fs.FileMode(r.m.Dirs[i].Mode)); err != nil {
 			return localFault(err)
 		}

@@ -28,7 +28,7 @@ type Config struct {
 // Result is the outcome of [Saver.Save].
 type Result int
 
-// The results.
+// The possible results of [Saver.Save].
 const (
 	Nothing Result = iota // no checkpoint was saved
 	Saved                 // the checkpoint was committed
@@ -41,13 +41,13 @@ const (
 type Saver struct {
 	conf Config
 	mu   sync.Mutex // held during Save
-	base *base      // nil until it is loaded
+	base *base      // the previous checkpoint; nil until it is loaded
 
 	unsaved atomic.Pointer[string] // see Unsaved
 
 	waiting      string // the entry that the job is still writing
 	waitingSince time.Time
-	complained   bool   // the wait for that entry has been reported
+	complained   bool   // the delay caused by that entry has been reported
 	delayed      string // the entry whose wait for disk space was reported
 
 	settings   settings
@@ -300,7 +300,7 @@ func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
 	return nil, fmt.Errorf("commit checkpoint: every seq up to %d is taken", s.base.Seq)
 }
 
-// buildOn makes a committed manifest the base of the next checkpoint.
+// buildOn records a committed manifest as the base, whose chunks the next checkpoint reuses.
 func (s *Saver) buildOn(seq uint64, m *entropy.CheckpointManifest) {
 	s.base = &base{Seq: seq, Manifest: m}
 	if err := atomicfile.WriteJSON(s.conf.Dir.base(), s.base, 0o600); err != nil {

@@ -369,7 +369,7 @@ func TestWithoutPause(t *testing.T) {
 	if left, err := a.dir.readyEntries(); err != nil || !slices.Equal(left, []string{"step-4", "step-3"}) {
 		t.Errorf("left: %v, %v", left, err)
 	}
-	for i := range 3 { // a file that is replaced all the time
+	for i := range 3 { // the job keeps replacing the same file
 		a.markFile("state", fmt.Append(nil, i))
 		if got, err := a.Save(t.Context(), r, false); err != nil || got != Saved {
 			t.Fatalf("result %d, %v", got, err)

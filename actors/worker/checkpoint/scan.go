@@ -46,8 +46,8 @@ type scanned struct {
 	owner  int // the job's UID; -1 if the job runs as the worker, so no ownership check is needed
 }
 
-// scan reads an entry: the file or the directory of that name in dir. The caller
-// closes the root.
+// scan lists the checkpoint at dir/name, which is a file or a directory, and splits its files into chunks. The caller
+// must close the root field of the result.
 func scan(ctx context.Context, dir, name string, owner int, set settings, before int) (*scanned, error) {
 	s := &scanned{CheckpointManifest: entropy.CheckpointManifest{Format: entropy.CheckpointFormat}, owner: owner}
 	if err := s.open(dir, name); err != nil {
@@ -159,7 +159,7 @@ func (s *scanned) changed(i int) error {
 	return refuse("%s in the checkpoint changed while it was saved: write it elsewhere and rename it into ready/ when it is done", s.Files[i].Path)
 }
 
-// read cuts a file into chunks and makes sure that it did not change meanwhile.
+// read splits the i-th file into chunks. It fails if the file changes while it is being read.
 func (s *scanned) read(ctx context.Context, c *chunker, i int) error {
 	f, was, err := s.openFile(i)
 	if err != nil {

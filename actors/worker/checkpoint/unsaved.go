@@ -9,7 +9,7 @@ func (s *Saver) Unsaved() string {
 	return ""
 }
 
-// noteOutcome records the end of a Save for Unsaved. The caller holds mu.
+// noteOutcome records the outcome of a Save, so that Unsaved can report it. The caller holds mu.
 func (s *Saver) noteOutcome(result Result, err error) {
 	switch {
 	case result == Saved:

@@ -20,7 +20,7 @@ const (
 // Run describes a container to run.
 type Run struct {
 	Name    string   // container name, unique on this machine; see Name
-	Image   string   // a valid reference
+	Image   string   // a valid OCI image reference
 	Command []string // arguments of the image's entry point, or the command if it has none; empty means the image's own
 	Env     []Variable
 	Workdir string // in the container
@@ -138,7 +138,7 @@ func (m Mount) flag() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// set replaces a variable of an environment, or adds it.
+// set adds v to environ, replacing any variable of the same name.
 func set(environ []string, v Variable) []string {
 	i := slices.IndexFunc(environ, func(e string) bool { return strings.HasPrefix(e, v.Name+"=") })
 	if i < 0 {

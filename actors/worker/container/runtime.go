@@ -128,7 +128,7 @@ func Find(ctx context.Context, choice string, args []string, run Exec) (*Runtime
 	return nil, errors.Join(errs...)
 }
 
-// Valid reports whether choice is one that [Find] knows.
+// Valid reports whether choice is a runtime setting that [Find] accepts.
 func Valid(choice string) bool {
 	switch choice {
 	case Auto, None, "", Podman, Docker, Nerdctl:

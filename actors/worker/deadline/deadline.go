@@ -27,7 +27,7 @@ func Trust(sent, ttl time.Duration) time.Duration { return sent + ttl - Margin(t
 // Action is a step in stopping a run.
 type Action int
 
-// The actions.
+// The steps in stopping a run.
 const (
 	None Action = iota
 	Term        // ask the run to exit
@@ -37,9 +37,9 @@ const (
 // Limits holds the deadlines of one run, as boot clock times. Zero means no deadline.
 type Limits struct {
 	Timeout  time.Duration // when the run times out
-	Trust    time.Duration // the lease can be trusted until then; moved by renewals
+	Trust    time.Duration // the lease can be relied on until this time; renewals extend it
 	Contract bool          // the run must be stopped before Trust
-	Grace    time.Duration // between TERM and KILL; 0 means DefaultGrace
+	Grace    time.Duration // time between TERM and KILL; 0 means DefaultGrace
 
 	termed time.Duration // when TERM was sent
 	killed bool
@@ -90,8 +90,7 @@ func (l *Limits) Due(now time.Duration) (Action, entropy.Reason) {
 	return Term, reason
 }
 
-// Stop records that TERM is sent now, for reason. It reports false when it was
-// sent before.
+// Stop records that TERM is being sent now for the given reason. It reports false if TERM was already sent.
 func (l *Limits) Stop(now time.Duration, reason entropy.Reason) bool {
 	if l.termed != 0 {
 		return false

@@ -49,7 +49,7 @@ func NewWatch() (*Watch, error) {
 	return w, nil
 }
 
-// Close stops watching. Runs are left alone.
+// Close stops enforcing the limits. It does not stop the runs.
 func (w *Watch) Close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -59,7 +59,7 @@ func (w *Watch) Close() error {
 	return err
 }
 
-// Add begins to watch a run.
+// Add starts enforcing the limits l on the run t.
 func (w *Watch) Add(id entropy.AssignmentID, l Limits, t Target) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -111,7 +111,7 @@ func (w *Watch) Stop(id entropy.AssignmentID, reason entropy.Reason) {
 	w.Obey(entropy.StopDirective{AssignmentID: id, Reason: reason})
 }
 
-// Obey is Stop with the directive's grace period, if it has one.
+// Obey is like Stop, but takes a stop directive and uses the directive's grace period, if it has one.
 func (w *Watch) Obey(d entropy.StopDirective) {
 	w.mu.Lock()
 	r := w.runs[d.AssignmentID]

@@ -36,7 +36,7 @@ func (f *Finder) amd() (list []Device) {
 		}
 		d.Device = entropy.Device{Vendor: AMD, Model: f.amdModel(sys, p), Memory: number(f.read(sys, "mem_info_vram_total"))}
 		if id := uint64(p["unique_id"]); id != 0 {
-			d.UUID = fmt.Sprintf("GPU-%016x", id) // as ROCm writes it
+			d.UUID = fmt.Sprintf("GPU-%016x", id) // the format that ROCm uses
 		}
 		if minor := p["drm_render_minor"]; minor > 0 {
 			d.render = fmt.Sprint("/dev/dri/renderD", minor)

@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// The vendors.
+// The supported GPU vendors.
 const (
 	NVIDIA = "nvidia"
 	AMD    = "amd"
@@ -56,7 +56,7 @@ type Finder struct {
 	fields []string          // the query fields that nvidia-smi supports
 	listed []Device          // the GPUs from the last error-free run of nvidia-smi
 	known  map[string]Device // the last known state of each NVIDIA GPU, by UUID
-	worked []Device          // whole GPUs that were ever reachable, as first seen
+	worked []Device          // every whole GPU that was ever reachable, in its state when first seen
 }
 
 // Find detects the machine's GPUs. An error means that nvidia-smi could not be run or timed out, and implies
@@ -184,7 +184,7 @@ func (v *Inventory) mixed() bool {
 	return false
 }
 
-// read returns the trimmed content of a file below the root, "" if there is none.
+// read returns the trimmed content of a file below f.Root, or "" if the file does not exist.
 func (f *Finder) read(name ...string) string {
 	b, err := os.ReadFile(filepath.Join(append([]string{cmp.Or(f.Root, "/")}, name...)...))
 	if err != nil {
@@ -193,7 +193,7 @@ func (f *Finder) read(name ...string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// glob returns the names below the root that match, without the root, sorted.
+// glob returns the sorted paths below f.Root that match pattern. The paths omit the f.Root prefix.
 func (f *Finder) glob(pattern string) []string {
 	root := cmp.Or(f.Root, "/")
 	names, _ := filepath.Glob(filepath.Join(root, pattern)) // the pattern is well-formed

@@ -277,7 +277,7 @@ func TestOtherVendors(t *testing.T) {
 }
 
 func TestAGPUThatStopsAnsweringIsLost(t *testing.T) {
-	m := newMachine(t, nil) // without the driver's list
+	m := newMachine(t, nil) // this machine has no GPU list from the driver
 	m.smi(threeRows, "", 0)
 	if d := m.find().Unanswered().Devices()[0]; d.Why() != "nvidia-smi does not answer" {
 		t.Errorf("while nvidia-smi hangs: %+v", d)

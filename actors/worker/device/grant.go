@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// VariableUUIDs tells a job the UUIDs of its devices, whatever their vendor.
+// VariableUUIDs is the environment variable that lists the UUIDs of a job's GPUs, whatever their vendor.
 const VariableUUIDs = "ENTROPY_GPU_UUIDS"
 
 // vendors lists the environment variables that select each vendor's GPUs.

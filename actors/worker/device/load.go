@@ -24,8 +24,8 @@ func (v *Inventory) Loads(readings map[string]entropy.GPUSample) (list []entropy
 	return list
 }
 
-// Sample returns the utilization and memory of the devices, by UUID. Either may be unknown, and
-// MIG instances have neither. It may run beside another call.
+// Sample returns the utilization and memory of the devices, by UUID. Either may be unknown, and MIG instances have
+// neither. It may run concurrently with other calls.
 func (f *Finder) Sample(ctx context.Context, v *Inventory) map[string]entropy.GPUSample {
 	readings := make(map[string]entropy.GPUSample)
 	program := ""

@@ -30,7 +30,7 @@ func (f *Finder) nvidia(ctx context.Context) ([]Device, error) {
 		return nil, err
 	}
 	rows, complaints := f.rows(out)
-	if len(gpus) == 0 { // without the driver's list, a GPU that fell off the bus would vanish without a reason
+	if len(gpus) == 0 { // fall back to the last good list, so that a GPU that fell off the bus is still reported
 		gpus = slices.Clone(f.listed)
 	}
 	if len(rows) > 0 && len(complaints) == 0 {

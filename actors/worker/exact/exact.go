@@ -151,7 +151,7 @@ type format struct {
 	machine [2]byte
 }
 
-// own is the format of this program.
+// own returns the ELF format of the running executable.
 var own = sync.OnceValue(func() (f format) {
 	if self, err := os.Open("/proc/self/exe"); err == nil {
 		f, _ = formatOf(self)

@@ -192,7 +192,8 @@ func TestSwappedLink(t *testing.T) {
 	}
 }
 
-// The child renumbers its descriptors before it executes the program through one.
+// The child renumbers its file descriptors before exec. That must not overwrite the descriptor through which the
+// program is executed.
 func TestTheChildsFilesDoNotReplaceTheProgram(t *testing.T) {
 	path := filepath.Join(realDir(t), "true")
 	copyOf(t, "true", path)

@@ -60,13 +60,13 @@ func newAttempt(t *testing.T) *attempt {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = a.guest.Process.Kill() // it may have ended
+		_ = a.guest.Process.Kill() // the process may have exited already
 		_ = a.guest.Wait()
 	})
 	return a
 }
 
-// start returns a command for the guest.
+// start returns a local command that runs the given shell words on the guest.
 func (a *attempt) start(words ...string) *exec.Cmd {
 	return exec.Command(os.Args[0], append([]string{Argument, Start, a.passes[0]}, words...)...)
 }

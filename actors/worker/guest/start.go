@@ -21,7 +21,7 @@ import (
 // but some machines are slower.
 const startTimeout = time.Minute
 
-// answerTimeout is how long [Pass.Answers] waits.
+// answerTimeout is how long [Pass.Answers] waits for a member to respond.
 const answerTimeout = 20 * time.Second
 
 // input is a message to a guest. The first carries the command; later ones carry standard input or a signal.
@@ -29,7 +29,7 @@ type input struct {
 	Command string
 	Data    []byte
 	End     bool // end of standard input
-	Signal  int  // for the command; 0 means none
+	Signal  int  // signal to send to the command; 0 means none
 }
 
 // output is a message from a guest. It carries the command's output or, in the last message, its exit status.
@@ -37,7 +37,7 @@ type output struct {
 	Stream  int // 1 for stdout, 2 for stderr, 0 for the exit status
 	Data    []byte
 	Code    int
-	Stopped bool // the member was being stopped when it ended
+	Stopped bool // the member was being stopped when the command ended
 }
 
 // start runs a command on a member, and returns its exit code. It takes the arguments of ssh: options, which are
@@ -97,7 +97,8 @@ func (p *Pass) Answers(rank int, started bool) bool {
 
 var errConnection = errors.New("lost the connection")
 
-// run runs a command, and keeps its record in the ledger.
+// run runs a command on the member with the given rank. Unless the command is auxiliary, it is recorded in the ledger,
+// so that the supervisor can tell whether the loss of that member affected it.
 func (p *Pass) run(rank int, c Command) (code int, err error) {
 	settle := func() {}
 	if !c.Auxiliary {
@@ -131,10 +132,10 @@ func (p *Pass) run(rank int, c Command) (code int, err error) {
 
 func terminates(s syscall.Signal) bool { return s == syscall.SIGTERM || s == syscall.SIGKILL }
 
-// exchange sends the command and copies its streams until it ends. It sets canceled when it
-// passes on a signal that terminates it.
+// exchange sends the command to the guest and copies its streams until it exits. It sets canceled if it forwards a
+// signal that terminates the command.
 func (c *Command) exchange(conn net.Conn, canceled *atomic.Bool) (output, error) {
-	to := gob.NewEncoder(conn) // it is safe for concurrent use
+	to := gob.NewEncoder(conn) // a gob.Encoder is safe for concurrent use
 	if err := to.Encode(input{Command: c.Shell}); err != nil {
 		return output{}, fmt.Errorf("%w: %w", errConnection, err)
 	}
@@ -202,7 +203,7 @@ func (p *Pass) dial(rank int, started bool, timeout time.Duration) (net.Conn, er
 	}
 }
 
-// copyOut sends what a command writes to one of its streams.
+// copyOut forwards one output stream of a command to member 0 by calling send.
 func copyOut(stream int, from io.Reader, send func(output) error) {
 	buf := make([]byte, 32<<10)
 	for {

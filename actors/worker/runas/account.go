@@ -18,7 +18,7 @@ type Account struct {
 	GID    int    `json:"gid,omitempty"`
 	Groups []int  `json:"groups,omitempty"` // supplementary groups
 	Name   string `json:"name,omitempty"`
-	Home   string `json:"home,omitempty"` // "" means that it has none
+	Home   string `json:"home,omitempty"` // home directory; "" if the account has none
 	Shell  string `json:"shell,omitempty"`
 	// Own requests a UID and GID that no other running job has. A [Pool] allocates them.
 	Own bool `json:"own,omitempty"`

@@ -76,7 +76,7 @@ func LookupGroup(name string) (int, error) {
 	return strconv.Atoi(g.Gid)
 }
 
-// With returns the account with more groups.
+// With returns a copy of the account with the given supplementary groups added.
 func (a Account) With(groups []int) Account {
 	a.Groups = slices.Clone(a.Groups)
 	for _, g := range groups {

@@ -134,8 +134,8 @@ func (p *Pool) open() (err error) {
 	return nil
 }
 
-// loadTaken ensures that taken covers id. Near the end of a batch it prefetches the next one, because a lookup takes as
-// long as many short jobs.
+// loadTaken ensures that p.taken records whether id belongs to an existing account. Near the end of a batch of IDs it
+// prefetches the next batch, because a lookup takes as long as many short jobs.
 func (p *Pool) loadTaken(id int) {
 	if id >= p.known {
 		if p.ahead == nil {
@@ -148,7 +148,7 @@ func (p *Pool) loadTaken(id int) {
 	}
 }
 
-// ask starts to look up the batch that begins with id.
+// ask starts a background lookup of the batch of IDs that begins at id.
 func (p *Pool) ask(id int) {
 	ids, answer := make([]int, 0, batch), make(chan map[int]bool, 1)
 	for ; id <= p.last && len(ids) < batch; id++ {

@@ -28,7 +28,7 @@ type file interface {
 	isAt(name string) bool       // reports whether a path still leads to this file
 }
 
-// files is the machine's own file system.
+// files implements disk with the real file system.
 type files struct{}
 
 func (files) read(name string) ([]byte, error) { return os.ReadFile(name) }

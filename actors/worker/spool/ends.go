@@ -9,9 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// Ends returns the assignments whose exits have a sequence number greater than after, and the last such number.
-// It blocks until there is one, but does not wait for an fsync. Callers may reuse the slots, but must not report the
-// exits yet.
+// Ends returns the assignments whose exits have a sequence number above the argument after, and the last such number. It blocks
+// until there is one, but does not wait for an fsync. Callers may reuse the slots, but must not report the exits yet.
 func (s *Spool) Ends(ctx context.Context, after uint64) (ids []entropy.AssignmentID, last uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,7 +25,7 @@ type memory struct {
 // inode holds a file's current content, including unflushed writes.
 type inode struct{ content []byte }
 
-// deed is one entry of the log.
+// deed is one operation or acknowledgment in the disk's log.
 type deed struct {
 	kind     string
 	name, to string
@@ -46,7 +46,7 @@ func newMemory(content map[string][]byte) *memory {
 	return m
 }
 
-// note adds to the log. The caller holds mu.
+// note appends d to the disk's log. The caller holds mu.
 func (m *memory) note(d deed) { m.log = append(m.log, d) }
 
 func (m *memory) read(name string) ([]byte, error) {
@@ -151,7 +151,7 @@ func (m *memory) now() int {
 	return len(m.log)
 }
 
-// on returns a file's content after a write or a truncation.
+// on applies the logged write or truncation to the file content b, and returns the result.
 func (d *deed) on(b []byte) []byte {
 	end := d.at + int64(len(d.data))
 	if more := end - int64(len(b)); more > 0 {

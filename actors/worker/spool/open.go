@@ -21,7 +21,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Open opens the spool at conf.Path, or makes one.
+// Open opens the spool at conf.Path, creating it if it does not exist.
 func Open(conf Config) (*Spool, error) { return open(conf, files{}) }
 
 func open(conf Config, on disk) (*Spool, error) {
@@ -115,8 +115,8 @@ func (s *Spool) replay(b []byte) (good int, err error) {
 	return good, nil
 }
 
-// cut truncates the file at offset good, and saves the removed bytes for inspection. They are normally partially
-// written records that were never reported.
+// cut truncates the file to its valid prefix b[:good], and saves the removed bytes for inspection. They are normally
+// partially written records that were never reported.
 func (s *Spool) cut(b []byte, good int) error {
 	tail := b[good:]
 	keep := ""

@@ -48,7 +48,7 @@ type Exit struct {
 	Stderr     int64              `json:"stderr,omitempty"`
 	Reader     runas.Account      `json:"reader,omitzero"`      // the job's account, used to read files that other users can modify
 	Checkpoint bool               `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
-	// Output has the streams that were too short for a log file. Stdout and Stderr still give their sizes.
+	// Output holds the output streams that were short enough to need no log file. Stdout and Stderr still give their sizes.
 	Output *entropy.Attachment `json:"output,omitempty"`
 	// BootID identifies the boot in which the assignment started. The spool sets it.
 	BootID string `json:"boot_id,omitempty"`
@@ -60,7 +60,7 @@ func (e *Exit) ID() entropy.AssignmentID { return e.Completion.AssignmentID }
 // Relocate updates the paths of files in the assignment's workspace. The spool records absolute paths, and the
 // worker's directory may have been moved since.
 func (e *Exit) Relocate(workspace string) {
-	e.Files = slices.Clone(e.Files) // the spool may share them
+	e.Files = slices.Clone(e.Files) // the spool may share the slice
 	for i := range e.Files {
 		if _, below, ok := strings.Cut(e.Files[i].Root, "/"+string(e.ID())+"/"); ok && !e.Files[i].Theirs {
 			e.Files[i].Root = workspace + "/" + below
@@ -109,7 +109,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// appendRecord appends the frame of r to b.
+// appendRecord encodes r, with its length and checksum, and appends it to b.
 func appendRecord(b []byte, r *record) ([]byte, error) {
 	all, err := fastjson.Append(append(b, make([]byte, frameSize)...), r)
 	if err != nil {

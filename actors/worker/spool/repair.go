@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// appendExits is append for results, which cannot be produced again. After a disk error it keeps them in memory, so that a
-// repair makes them durable. On a full disk the caller retries instead. The caller holds mu.
+// appendExits is like append, but for exit records, which cannot be recreated. After a disk error it keeps them in
+// memory, so that a later repair makes them durable. On a full disk the caller retries instead. The caller holds mu.
 func (s *Spool) appendExits(rs []record) error {
 	err := s.append(rs)
 	if err == nil || s.failed == nil || errors.Is(err, ErrClosed) || entropy.ErrorCode(err) == entropy.CodeDiskFull {
@@ -23,8 +23,8 @@ func (s *Spool) appendExits(rs []record) error {
 	return err
 }
 
-// repair ends a failure by writing the live records from memory to a new file. The old file cannot be trusted after an
-// I/O error, even if a later fsync succeeds.
+// repair recovers from a disk error by writing the live records from memory to a new file. The old file cannot be
+// trusted after an I/O error, even if a later fsync succeeds.
 func (s *Spool) repair() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,7 +32,7 @@ func (s *Spool) repair() error {
 	if cause == nil || errors.Is(cause, ErrClosed) {
 		return nil
 	}
-	if !s.f.isAt(s.conf.Path) { // another process may own the file that is there now
+	if !s.f.isAt(s.conf.Path) { // the file was replaced, and the new one may belong to another process
 		return fmt.Errorf("%w; restart the worker when its disk is repaired", cause)
 	}
 	s.failed = nil

@@ -21,10 +21,10 @@ var ErrClosed = errors.New("the spool is closed")
 // Config configures a [Spool].
 type Config struct {
 	Path string // path of the file, whose directory must exist; required
-	// CompactAt is the size in bytes from which the file is rewritten when less
-	// than half of it is still needed; 0 means 8 MiB.
+	// CompactAt is the minimum file size for compaction, in bytes; 0 means 8 MiB. The file is compacted only when less
+	// than half of it is still needed.
 	CompactAt int64
-	Logger    *slog.Logger // nil discards
+	Logger    *slog.Logger // nil discards the log
 }
 
 // Spool is an open spool. It is safe for concurrent use. The caller must hold a lock that keeps other processes
@@ -45,7 +45,7 @@ type Spool struct {
 	entries       map[entropy.AssignmentID]*entry
 	ended         []*entry      // entries with an exit, sorted by completion number
 	live          int64         // total size of the entries' records, in bytes
-	buf           []byte        // for the next append
+	buf           []byte        // buffer that the next append reuses
 	changed       chan struct{} // closed and replaced when durable rises or the spool fails
 	exited        chan struct{} // closed and dropped when an exit is written or the spool fails; nil while nobody waits
 	readers       int           // number of blocked Exits calls
@@ -103,8 +103,8 @@ func (s *Spool) Process(p Process) error {
 // is durable. A second exit of the same assignment is an error.
 func (s *Spool) Exit(x Exit) error { return s.exit(x, false) }
 
-// ExitAll appends the exits of several assignments at once: all or, on an error,
-// none.
+// ExitAll records the exits of several assignments in one write. On error, none is written, although after a disk error
+// they are kept in memory until the spool is repaired.
 func (s *Spool) ExitAll(xs []Exit) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +120,7 @@ func (s *Spool) ExitAll(xs []Exit) error {
 	return s.appendExits(rs)
 }
 
-// Amend replaces the exit of an assignment that is not decided, under a new number.
+// Amend replaces the exit of an assignment that has no verdict yet. The replacement gets a new completion number.
 func (s *Spool) Amend(x Exit) error { return s.exit(x, true) }
 
 func (s *Spool) exit(x Exit, amend bool) error {
@@ -259,8 +259,7 @@ func (s *Spool) applyExit(x *Exit, size int64) {
 	s.nextSeq = max(s.nextSeq, x.Completion.CompletionSeq+1)
 }
 
-// dropEnded removes e from ended. Decisions come mostly in the order of exits,
-// so it is found near the front.
+// dropEnded removes e from s.ended. Verdicts mostly arrive in the order of the exits, so e is usually near the front.
 func (s *Spool) dropEnded(e *entry) {
 	if e.exit == nil {
 		return
@@ -286,8 +285,8 @@ func compareSeq(e *entry, seq uint64) int {
 	return 0
 }
 
-// Exits returns up to limit durable exits whose number is greater than after,
-// in order. It blocks until there is one, or ctx ends, or the spool fails.
+// Exits returns up to limit durable exits whose completion number exceeds the argument after, in order. It blocks until
+// there is one, or ctx ends, or the spool fails.
 func (s *Spool) Exits(ctx context.Context, after uint64, limit int) ([]Exit, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -380,7 +380,7 @@ func TestAResultSurvivesADiskError(t *testing.T) {
 	exits(t, reopened, 0, 1)
 }
 
-// An fsync that was due before a write failed does not cover the result that could not be written.
+// An fsync that was scheduled before a write failed must not mark the unwritten result as durable.
 func TestAnUnwrittenResultIsNotDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := open(Config{Path: spoolName}, newMemory(nil))

@@ -31,7 +31,7 @@ func (s *Spool) awaitDurable(ctx context.Context, records uint64) error {
 // awaitChange releases mu until more records are durable, the spool fails or ctx ends.
 func (s *Spool) awaitChange(ctx context.Context) error { return s.await(ctx, s.changed) }
 
-// await releases mu until changed is closed or ctx ends.
+// await unlocks mu while it waits for the given channel to be closed or for ctx to end.
 func (s *Spool) await(ctx context.Context, changed <-chan struct{}) error {
 	s.mu.Unlock()
 	defer s.mu.Lock()
@@ -114,7 +114,7 @@ func (s *Spool) compact() error {
 		// It is now unknown which of the two files would survive a power cut.
 		s.fail(fmt.Errorf("fsync spool directory: %w", err))
 	}
-	go s.f.Close() // freeing its blocks takes milliseconds, for which no job should wait
+	go s.f.Close() // freeing the old file's blocks takes milliseconds, which must not delay jobs
 	s.f, s.size, s.durable, s.reserved = f, int64(len(b)), s.written, 0
 	return nil
 }
@@ -133,7 +133,7 @@ func (s *Spool) encodeLive() ([]byte, error) {
 			return nil, err
 		}
 	}
-	for _, e := range s.ended { // in the order of their numbers
+	for _, e := range s.ended { // in order of completion number
 		if b, err = e.encode(b); err != nil {
 			return nil, err
 		}
@@ -152,8 +152,7 @@ func (e *entry) encode(b []byte) ([]byte, error) {
 	return b, err
 }
 
-// writeFile makes a durable file of the given contents and leaves it open. On
-// an error nothing is left.
+// writeFile creates a file with the given contents, syncs it and returns it open. On error, no file is left behind.
 func (s *Spool) writeFile(path string, b []byte) (file, error) {
 	f, err := s.disk.create(path)
 	if err != nil {

@@ -70,7 +70,7 @@ type variable struct{ name, value string }
 // environment, so the operator controls them.
 func (a *account) login() []variable { return a.loginAt(localZone("/etc/localtime")) }
 
-// loginAt is login for a machine whose time zone is known.
+// loginAt is like login, but takes the name of the machine's time zone as an argument.
 func (a *account) loginAt(zone string) []variable {
 	vars := []variable{{"PATH", firstText(os.Getenv("PATH"), DefaultPath)}, {"USER", a.name}, {"LOGNAME", a.name}, {"SHELL", a.shell}}
 	for _, v := range []variable{{"LANG", os.Getenv("LANG")}, {"TZ", firstText(os.Getenv("TZ"), zone)}} {

@@ -86,7 +86,7 @@ func (r *run) addVariables(variables map[string]string) {
 	}
 }
 
-// condaVariables returns the variables of an environment's packages, overridden by its own.
+// condaVariables returns the variables that a conda environment's packages define, overridden by those of the environment itself.
 func condaVariables(dir string) (map[string]string, error) {
 	state := struct {
 		Variables map[string]any `json:"env_vars"`
@@ -123,7 +123,7 @@ func filesIn(dir string, patterns ...string) (names []string) {
 	return names
 }
 
-// takeVariables reads and removes the output of env -0.
+// takeVariables parses a file that holds the output of env -0, and then deletes the file.
 func takeVariables(file string) (map[string]string, error) {
 	text, err := readJobFile(file)
 	variables := make(map[string]string)

@@ -76,6 +76,6 @@ func (r *run) signal(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n, ok := signals[name]; ok && r.tree != nil && !r.ended {
-		_ = unix.Kill(-r.tree.leader, n) // it may have ended just now
+		_ = unix.Kill(-r.tree.leader, n) // the process may have exited already
 	}
 }

@@ -30,7 +30,7 @@ import (
 type batch struct {
 	job       step.Job
 	variables map[string]string // the SLURM_ variables
-	login     bool              // the script is for a login shell of Bash
+	login     bool              // the script runs in a Bash login shell
 	files     batchFiles
 	enclosing string // see workspace.Enclosing
 
@@ -41,19 +41,21 @@ type batch struct {
 const (
 	// batchPoll is the interval for copying the output files to the logs and checking for a requeue request.
 	batchPoll = 200 * time.Millisecond
-	// earliestWarning gives a script time to install its handler for the signal of --signal.
+	// earliestWarning is the minimum delay before the signal requested with --signal is sent, so that the script can
+	// install its handler.
 	earliestWarning = 5 * time.Second
 )
 
 var errOrphaned = errors.New("its working directory was deleted with the attempt of the job that it belonged to, so its files are lost; " +
 	"let that job wait for this one, or use sbatch --ship")
 
-// orphaned reports whether the run is in the directory of another job's attempt that has ended.
+// orphaned reports whether the run's working directory belonged to another job's attempt, and was removed when that
+// attempt ended.
 func (b *batch) orphaned() bool {
 	return b.enclosing != "" && errors.Is(unix.Access(b.enclosing, unix.F_OK), fs.ErrNotExist)
 }
 
-// failOrphan describes the end of an orphaned run. Another attempt would have no directory.
+// failOrphan marks an orphaned run as failed. A retry would not help, because the directory no longer exists.
 func failOrphan(c *entropy.Completion) {
 	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, errOrphaned.Error(), true
 }
@@ -185,7 +187,7 @@ func (r *run) writeLocalHostFiles() error {
 		os.WriteFile(r.temp+"/"+mpichHosts, fmt.Appendf(nil, "localhost:%d\n", slotsOf(a, 0)), 0o644))
 }
 
-// mpiVariables returns the settings of mpirun for a batch job. With several nodes, [run.launching] has more.
+// mpiVariables returns the settings of mpirun for a batch job. For a multi-node job, [run.launching] adds further settings.
 func (r *run) mpiVariables() []variable {
 	if len(r.item.Assignment.Places) > 0 {
 		return mpiWithoutSlurm
@@ -247,8 +249,8 @@ func (r *run) mayUse(dir string, access uint32) bool {
 	return filepath.IsAbs(dir) && r.item.As.Do(func() error { return r.item.As.Access(dir+"/", access|unix.X_OK) }) == nil
 }
 
-// mergeResults moves the files that the job's dependencies wrote into its copy of the directory,
-// if the control plane is of an earlier release. Otherwise restoreCopy has done that.
+// mergeResults moves the files that the job's dependencies wrote into its copy of the directory. It is needed only with
+// an older control plane; otherwise restoreCopy has already placed the files.
 func (r *run) mergeResults(c *entropy.Completion) error {
 	root, err := os.OpenRoot(r.workdir())
 	if err != nil {

@@ -25,10 +25,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// batchCopy is the directory of a batch job that runs in a copy; see package shipped.
+// batchCopy is the state of a batch job's private copy of the submitter's directory; see package shipped.
 type batchCopy struct {
 	shipped.Copy
-	notes  []string        // for the job's output
+	notes  []string        // messages for the job's output
 	beside []os.DirEntry   // the workspace's entries before the job started
 	absent map[string]bool // see watchOldPaths
 }
@@ -36,12 +36,12 @@ type batchCopy struct {
 // noDirectory is a permanent error: no attempt of the job can get its files.
 type noDirectory struct{ error }
 
-// failDirectory describes the end of a run whose directory cannot be restored or saved.
+// failDirectory marks a run as failed because its directory cannot be restored or saved.
 func failDirectory(c *entropy.Completion, why string) {
 	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(why), true
 }
 
-// restoreCopy gives a batch job's copy the files of its earlier attempts or its dependencies.
+// restoreCopy restores the files of a batch job's earlier attempts or dependencies into its copy of the submitter's directory.
 func (r *run) restoreCopy(c *entropy.Completion) error {
 	if !r.inCopy() {
 		return nil
@@ -145,7 +145,8 @@ func (r *run) applyStart(start *shipped.Start, origin string) (err error) {
 	return cmp.Or(err, os.RemoveAll(snapshot))
 }
 
-// inherited returns the files that a node need not save, because the first node does.
+// inherited returns the files that the directory copy started with, on nodes other than the first. Those nodes need not
+// save them, because the first node does.
 func (r *run) inherited() (files []entropy.Input) {
 	if r.copy == nil || !r.item.Assignment.Guest() {
 		return nil
@@ -185,7 +186,7 @@ func (r *run) writeState(text []byte) error {
 	return cmp.Or(err, f.Truncate(int64(len(text))), f.Close())
 }
 
-// saveCopy adds the state of the directory to the files that were collected.
+// saveCopy adds a file that describes the state of the directory copy to the run's artifacts.
 func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 	c, a := &x.Completion, &r.item.Assignment
 	switch {
@@ -206,7 +207,7 @@ func (r *run) saveCopy(ctx context.Context, x *spool.Exit) {
 		return cmp.Or(err, r.writeState(text))
 	}
 	err := write()
-	for try := 0; try < 10 && system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil; try++ { // its own files may fill the disk
+	for try := 0; try < 10 && system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil; try++ { // the job's own files may fill the disk
 		err = write()
 	}
 	if err != nil {

@@ -122,7 +122,7 @@ func reachable(f *os.File, info fs.FileInfo) bool {
 	return err == nil && os.SameFile(named, info)
 }
 
-// connect gives a process the files in place of its usual streams.
+// connect sets the open batch files as the standard streams of the process that is about to start.
 func (f *batchFiles) connect(attr *syscall.ProcAttr) {
 	for i, file := range f.streams {
 		if file != nil {
@@ -139,9 +139,9 @@ func (f *batchFiles) follow() {
 	for _, t := range f.tails {
 		info, err := t.file.Stat()
 		if err != nil {
-			continue // the job gets the error too
+			continue // the job sees the same error on this file
 		}
-		if info.Size() < t.offset { // it was truncated
+		if info.Size() < t.offset { // the file was truncated
 			t.offset = 0
 		}
 		if gap := info.Size() - t.offset - 2*DefaultMaxLog; gap > 0 { // the log keeps only its start and its end
@@ -154,7 +154,7 @@ func (f *batchFiles) follow() {
 }
 
 func (t *follower) copy(size int64) {
-	n, _ := io.Copy(t.to, io.NewSectionReader(t.file, t.offset, size)) // the next call continues
+	n, _ := io.Copy(t.to, io.NewSectionReader(t.file, t.offset, size)) // after an error, the next call resumes
 	t.offset += n
 }
 
@@ -169,7 +169,8 @@ func (f *batchFiles) writeStderr(line string) {
 	}
 }
 
-// close completes the logs, and flushes the output files: a job must not succeed without them.
+// close copies the remaining output to the logs and flushes the output files, because a job must not succeed if they
+// are incomplete.
 func (f *batchFiles) close() (err error) {
 	f.follow()
 	for _, t := range f.tails {

@@ -104,7 +104,7 @@ func (r *run) suspend(ctx context.Context, why string) {
 	r.announce("is suspended until that worker reaches the control plane; it may have been replaced, because " + why)
 	halted := r.halted
 	for last, renewals := r.renewed.Load(), 0; renewals < 2; {
-		r.signalAll(unix.SIGSTOP) // each time, for a process that was just being created
+		r.signalAll(unix.SIGSTOP) // repeat on every iteration, to catch a process that was being forked
 		select {
 		case <-ctx.Done():
 			return
@@ -152,10 +152,10 @@ func (r *run) signalAll(signal unix.Signal) {
 	if r.tree == nil || r.ended {
 		return
 	}
-	_ = unix.Kill(-r.tree.leader, signal) // it may have ended just now
+	_ = unix.Kill(-r.tree.leader, signal) // the process may have exited already
 	others, _ := r.tree.processes()
 	for pid := range others {
-		_ = unix.Kill(pid, signal) // it may have ended
+		_ = unix.Kill(pid, signal) // the process may have exited already
 	}
 }
 

@@ -26,7 +26,7 @@ func (r *run) prepareLogin(b *batch) error {
 		return nil //nolint:nilerr // starting the script reports it
 	}
 	defer f.Close()
-	line, _ := bufio.NewReader(f).ReadSlice('\n') // the kernel reads less than the buffer holds
+	line, _ := bufio.NewReader(f).ReadSlice('\n') // the buffer is larger than the kernel's limit for a #! line
 	b.login = strings.Contains(string(line), "bash") && slices.ContainsFunc(strings.Fields(string(line)), func(word string) bool {
 		return word == "--login" || strings.HasPrefix(word, "-") && !strings.HasPrefix(word, "--") && strings.Contains(word, "l")
 	})

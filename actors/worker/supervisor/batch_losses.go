@@ -23,7 +23,7 @@ func (r *run) preventLosses(c *entropy.Completion) {
 	if r.copy == nil {
 		return
 	}
-	if r.rescueStrays(c); r.item.As.UID == 0 { // another account cannot write there
+	if r.rescueStrays(c); r.item.As.UID == 0 { // only the worker's account can write outside the workspace
 		r.reportFarStrays(c)
 	}
 	r.reportOldPaths(c)
@@ -92,7 +92,7 @@ func failForStrays(c *entropy.Completion, strays []string, where string) {
 }
 
 func (r *run) batchScript() []byte {
-	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(r.item.Assignment.Spec.Command[0]))) // an srun job has no script
+	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(r.item.Assignment.Spec.Command[0]))) // a job submitted with srun has no script
 	return script
 }
 

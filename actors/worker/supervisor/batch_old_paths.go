@@ -16,11 +16,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// maxSearched bounds the search of an old path, which may be a large, unrelated directory on this host.
+// maxSearched limits the entries examined below one of the job directory's earlier paths, which may be a large,
+// unrelated directory on this host.
 const maxSearched = 10_000
 
-// watchOldPaths records the paths that the directory has had for the submitter and for earlier runs, and whether each
-// is absent here. A job that has stored such a path may recreate that directory and write its results there.
+// watchOldPaths records the earlier paths of the job's directory, on the submitter's host and in earlier runs, and whether each
+// exists on this host. A job that has stored such a path may recreate that directory and write its results there.
 func (r *run) watchOldPaths() {
 	b, start := r.item.Assignment.Spec.Batch, &r.copy.Start
 	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
@@ -86,7 +87,7 @@ func (r *run) inUse(dir string) bool {
 	if dir != b.Dir.Path {
 		return false
 	}
-	host, _ := os.Hostname() // as sbatch read it
+	host, _ := os.Hostname() // sbatch gets SLURM_SUBMIT_HOST the same way
 	here, err := dirid.Of(dir)
 	return err != nil || here.Network || dirid.Same(&b.Dir, &here) || b.Dir.Inode == 0 && host == b.Variables["SLURM_SUBMIT_HOST"] ||
 		strings.HasPrefix(r.dir.Path(), dir+"/")

@@ -46,8 +46,8 @@ func (r *run) inheritance() *Inheritance {
 
 // batchUmask returns the job's umask if it may differ from the worker's, and otherwise 0.
 //
-// It is the submitter's, except for a temporary account in the submitter's directory. The submitter
-// and the next attempt have other accounts, so its files are as writable as the directory is.
+// The job normally gets the submitter's umask. The exception is a temporary account that runs in the submitter's directory: the
+// submitter and the next attempt use other accounts, so the job's files are made as writable as the directory.
 func (r *run) batchUmask() (mask fs.FileMode, differs bool) {
 	if r.item.As.Own && !r.inCopy() {
 		info, err := os.Stat(r.workdir())

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
-// BenchmarkShortJobs runs an array on four slots, and reports the CPU time of each process for a job.
+// BenchmarkShortJobs runs an array on four slots, and reports the CPU time that each process uses per job.
 func BenchmarkShortJobs(b *testing.B) {
 	for name, command := range map[string][]string{
 		"true": {"/bin/true"},
@@ -67,7 +67,7 @@ func benchEngine(b *testing.B) *Engine {
 	return e
 }
 
-// runArray runs b.N copies of a job, decides them in batches, and returns the CPU time of their processes.
+// runArray runs b.N copies of a job, records their verdicts in batches, and returns the CPU time of their processes.
 func runArray(b *testing.B, e *Engine, it StartItem) (cpu time.Duration) {
 	const slots, batch = 4, 200
 	var started, ended, decided uint64

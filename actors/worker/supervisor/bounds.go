@@ -15,7 +15,7 @@ type bounds struct {
 	First     bool   // the OOM killer should choose it before other jobs
 }
 
-// bounds returns the limits to set on the process itself, given the cgroup controllers that enforce the rest.
+// bounds returns the limits that must be set on the process itself, because the given cgroup controllers do not enforce them.
 func (l *Limits) bounds(by controllers) bounds {
 	b := bounds{Tame: l.Tame, FileSize: uint64(l.FileSize), First: by.Memory && l.Memory == 0}
 	if !by.Processes {

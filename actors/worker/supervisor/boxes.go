@@ -28,7 +28,7 @@ type boxes struct {
 	self     string // label value for the containers of this supervisor process
 
 	mu       sync.Mutex
-	runtimes []container.Runtime // as on disk
+	runtimes []container.Runtime // the content of runtimesFile
 	keeper   keeper
 }
 
@@ -68,8 +68,8 @@ func (b *boxes) client(r *container.Runtime) *container.Client {
 	return &container.Client{Runtime: r, Exec: b.children.output}
 }
 
-// removeAll removes the containers with a label from each runtime. It skips runtimes that have been uninstalled,
-// which can no longer be asked to remove anything.
+// removeAll removes the containers with the given label value from each runtime. It skips runtimes that have been
+// uninstalled, which can no longer be asked to remove anything.
 func removeAll(ctx context.Context, runtimes []container.Runtime, run container.Exec, label, value string) error {
 	var errs []error
 	for i := range runtimes {

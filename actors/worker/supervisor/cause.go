@@ -51,7 +51,7 @@ type memoryCounters struct {
 type hostKills struct {
 	mu sync.Mutex
 	n  int64
-	at time.Time // when it was read
+	at time.Time // when the count was read
 }
 
 // hostKillsAge is the maximum age of the count for a starting run. A failed run refreshes it, so that its OOM kill
@@ -77,7 +77,7 @@ func (h *hostKills) now() int64 {
 }
 
 func (h *hostKills) read() {
-	b, _ := os.ReadFile("/proc/vmstat") // without it the count is 0
+	b, _ := os.ReadFile("/proc/vmstat") // on error, the count is 0
 	h.n, h.at = counter(b, "oom_kill"), time.Now()
 }
 

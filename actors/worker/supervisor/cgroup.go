@@ -15,12 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cgroups makes control groups below one directory. They are reused: a job
-// costs neither mkdir nor rmdir.
+// cgroups creates control groups below one directory. The groups are reused, so that a job needs no mkdir or rmdir.
 type cgroups struct {
 	dir string
 
-	division sync.Once // see divide
+	division sync.Once // see enableControllers
 	by       controllers
 	occupied error // why the controllers could not be enabled
 
@@ -28,8 +27,8 @@ type cgroups struct {
 	count int
 }
 
-// cgroup is the control group of one run at a time. Its open files make the
-// check after each run one pread.
+// cgroup is a control group that one run uses at a time. Its files stay open, so that checking it after a run takes a
+// single pread.
 type cgroup struct {
 	path   string
 	dir    *os.File
@@ -112,7 +111,7 @@ func cgroupMount(mounts string) (string, error) {
 	return "", errors.New("cgroup v2 is not mounted")
 }
 
-// maxLeft limits how many of a dead supervisor's cgroups open skips.
+// maxLeft limits how many cgroups left by a dead supervisor are skipped when looking for a free name.
 const maxLeft = 10_000
 
 // open creates a cgroup, replacing an empty one left by a dead supervisor. If a leftover still has processes, it
@@ -160,8 +159,8 @@ func (g *cgroup) populated() bool {
 	return !bytes.Contains(b[:n], []byte("populated 0"))
 }
 
-// read returns a short file of the group, or nothing. Each run reads several, and [os.ReadFile] would
-// take three times the system calls.
+// read returns the content of a short file in the cgroup, or nothing on error. Each run reads several, and
+// [os.ReadFile] would need three times as many system calls.
 func (g *cgroup) read(name string) []byte {
 	fd, err := unix.Open(g.path+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -209,15 +208,14 @@ func killCgroup(path string) error {
 	return os.WriteFile(filepath.Join(path, "cgroup.kill"), []byte("1"), 0)
 }
 
-// close removes the group. One that is still populated stays, for the next
-// supervisor to find.
+// close removes the cgroup. If it still has processes, it is left for the next supervisor to clean up.
 func (g *cgroup) close() {
 	g.dir.Close()
 	g.events.Close()
 	_ = unix.Rmdir(g.path)
 }
 
-// close removes the directory with its groups. One that is populated stays.
+// close removes the directory and its cgroups, except those that still have processes.
 func (c *cgroups) close() {
 	list, _ := filepath.Glob(filepath.Join(c.dir, "*", "cgroup.events"))
 	for _, events := range list {

@@ -30,7 +30,7 @@ type children struct {
 // processTracker holds the OS-specific functions that track processes.
 type processTracker struct {
 	adopt func() error       // makes this process a subreaper; nil if unsupported
-	await func(pid int)      // blocks until a leader has ended; it is not reaped
+	await func(pid int)      // blocks until a leader has exited, without reaping it
 	ended func(pid int) bool // reports whether a leader has ended and was not reaped
 }
 
@@ -69,7 +69,7 @@ func (c *children) onSpawner(f func()) {
 	<-done
 }
 
-// fork runs f, which starts a leader.
+// fork calls f to start a run's first process, and registers that process as a leader.
 func (c *children) fork(f func() (int, error)) (int, error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -87,7 +87,7 @@ func (c *children) forkLocked(f func() (int, error)) (int, error) {
 	return pid, err
 }
 
-// reap collects a leader that has ended.
+// reap reaps an exited leader, and returns its wait status and resource usage.
 func (c *children) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	var status unix.WaitStatus
 	var usage unix.Rusage
@@ -127,7 +127,7 @@ func (c *children) orphans() []int {
 	return alive
 }
 
-// reapOrphan collects an orphan that has ended, adds its CPU time to its job, and reports whether it is gone.
+// reapOrphan reaps an orphan if it has exited, adds its CPU time to its job, and reports whether it is gone.
 func (c *children) reapOrphan(pid int) bool {
 	var m *meter.Meter
 	if c.meterOf != nil {
@@ -169,8 +169,8 @@ const (
 	envSpool      = "ENTROPY_SPOOL_ID"
 )
 
-// assignmentOf returns the assignment in a process's environment, or "" if it
-// has none or one of another spool.
+// assignmentOf returns the assignment ID in a process's environment. It returns "" if there is none, or if the process
+// belongs to a different spool.
 func assignmentOf(pid int, spool string) entropy.AssignmentID {
 	var id, of string
 	for v := range bytes.SplitSeq(environOf(pid), []byte{0}) {

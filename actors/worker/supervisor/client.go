@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// ErrGone is wrapped by every error of a client whose supervisor has gone.
+// ErrGone is wrapped by every error that a client returns after its connection to the supervisor has broken.
 var ErrGone = errors.New("the supervisor is gone")
 
 // Client is an agent's connection to the supervisor. Its methods mirror those of [Engine], and are safe for
@@ -69,10 +69,10 @@ func connect(ctx context.Context, state string) (conn net.Conn, err error) {
 // Hello returns the supervisor's handshake, with its identity and capabilities.
 func (c *Client) Hello() Hello { return c.hello }
 
-// Gone is closed when the connection has broken.
+// Gone returns a channel that is closed when the connection breaks.
 func (c *Client) Gone() <-chan struct{} { return c.gone }
 
-// Close ends the connection. The supervisor and its jobs go on.
+// Close closes the connection. The supervisor and its jobs keep running.
 func (c *Client) Close() error {
 	err := c.conn.Close()
 	<-c.gone
@@ -141,7 +141,7 @@ func (c *Client) call(ctx context.Context, op string, body, out any) error {
 func (c *Client) send(m *message) error {
 	c.write.Lock()
 	defer c.write.Unlock()
-	_ = c.conn.SetWriteDeadline(time.Now().Add(30 * time.Second)) // fails only when closed
+	_ = c.conn.SetWriteDeadline(time.Now().Add(30 * time.Second)) // fails only if the connection is closed
 	err := writeMessage(c.conn, m)
 	if err != nil {
 		c.conn.Close()
@@ -198,8 +198,8 @@ func (c *Client) Held(ctx context.Context) ([]entropy.Held, error) {
 	return reply.Held, err
 }
 
-// Exits returns up to limit exits with a sequence number greater than after. It waits for the first until ctx ends;
-// see [spool.Spool.Exits].
+// Exits returns up to limit exits whose sequence number exceeds the argument after. It waits for the first until ctx
+// ends; see [spool.Spool.Exits].
 func (c *Client) Exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
 	return c.GatherExits(ctx, after, limit, 0)
 }
@@ -229,7 +229,7 @@ func (c *Client) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID
 // Amend replaces an exit; see [spool.Spool.Amend].
 func (c *Client) Amend(ctx context.Context, x spool.Exit) error { return c.call(ctx, opAmend, x, nil) }
 
-// Decide forgets decided assignments; see [Engine.Decide].
+// Decide removes assignments that have received a final verdict; see [Engine.Decide].
 func (c *Client) Decide(ctx context.Context, ds []spool.Decision) error {
 	return c.call(ctx, opDecide, decideBody{ds}, nil)
 }

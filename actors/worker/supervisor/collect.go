@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
-// stampProject records the time at which the project's files were in place. A project often contains results of an
-// earlier run, and a job that rewrites them with identical content has still produced them.
+// stampProject records the time at which the project's files were in place, so that files written later count as the
+// job's output. Comparing content is not enough: a project often contains results of an earlier run, which the job may
+// rewrite unchanged.
 func (r *run) stampProject() (err error) {
 	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 && !r.inCopy() {
 		return nil
@@ -35,7 +36,7 @@ func (r *run) collect(x *spool.Exit) {
 		w.Given = spec.Inputs
 	}
 	if r.plan.InWorkdir && (len(spec.Artifacts) > 0 || w.Written) {
-		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
+		w.Given, _ = r.plan.Given() // on error, wildcards also collect the unchanged input files
 		w.Given = append(w.Given, r.inherited()...)
 	}
 	r.preventLosses(&x.Completion)

@@ -28,7 +28,7 @@ type console struct {
 	input      *os.File   // receives the client's input: a pipe or the pty master
 
 	output chan struct{} // closed when everything was read from the terminal; nil without one
-	theirs *os.File      // the process's side
+	theirs *os.File      // the process's end of the pipe or pty
 	fed    chan struct{} // closed once input is ready, or it is known that no process will start
 	last   byte          // last byte of input
 }
@@ -94,7 +94,7 @@ func (c *console) connect(attr *syscall.ProcAttr, out *os.File) error {
 	return nil
 }
 
-// open makes the console's files. The caller holds mu.
+// open creates the console's pipe or pty. The caller holds mu.
 func (c *console) open(out *os.File) (err error) {
 	if !c.tty {
 		c.theirs, c.input, err = inputPipe()
@@ -107,12 +107,12 @@ func (c *console) open(out *os.File) (err error) {
 	c.output = read
 	go func() {
 		defer close(read)
-		_, _ = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{person}) // ends with EIO when no process is left on it
+		_, _ = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{person}) // ends with EIO once no process has the pty open
 	}()
 	return nil
 }
 
-// inputPipe returns a pipe whose reading end is an ordinary, blocking one.
+// inputPipe returns a pipe for the process's standard input. Its read end is in blocking mode.
 func inputPipe() (r, w *os.File, err error) {
 	fds, err := pipeEnds()
 	if err != nil {
@@ -171,7 +171,7 @@ func (c *console) resize(rows, cols int) {
 	defer c.mu.Unlock()
 	c.rows, c.cols = rows, cols
 	if c.tty && c.input != nil {
-		_ = terminal.Resize(c.input, rows, cols) // it may have ended
+		_ = terminal.Resize(c.input, rows, cols) // the process may have exited already
 	}
 }
 

@@ -165,7 +165,7 @@ func emptyRegistry(t *testing.T) string {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusNotFound)
-		_, _ = w.Write([]byte(`{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}`)) // a client that is gone needs no answer
+		_, _ = w.Write([]byte(`{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}`)) // fails only if the client is gone
 	}))
 	t.Cleanup(s.Close)
 	return s.Listener.Addr().String()

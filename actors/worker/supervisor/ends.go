@@ -26,7 +26,7 @@ func (e *Engine) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID
 	defer cancel()
 	for e.expectsEnd(ids) {
 		more, newest, err := e.spool.Ends(ctx, last)
-		if err != nil { // the time is up, or the next call gets the error too
+		if err != nil { // timed out, or the next call will return the same error
 			break
 		}
 		ids, last = append(ids, more...), newest
@@ -49,8 +49,8 @@ func (e *Engine) expectsEnd(ended []entropy.AssignmentID) (expects bool) {
 	return expects
 }
 
-// growStack gives a new goroutine the stack that it will need. Growing it step by step copies
-// and adjusts all frames each time.
+// growStack grows a new goroutine's stack to the size that it will need, in one step. Gradual growth would copy and
+// adjust all frames at every step.
 //
 //go:noinline
 func growStack() {

@@ -36,14 +36,14 @@ const DefaultMaxLog = 16 << 20
 type StartItem struct {
 	Assignment entropy.Assignment `json:"assignment"`
 	Trust      time.Duration      `json:"trust"`              // until when the lease can be trusted, on the boot clock
-	MaxLog     int64              `json:"max_log,omitempty"`  // bytes of each stream; 0 means DefaultMaxLog
+	MaxLog     int64              `json:"max_log,omitempty"`  // bytes kept of each output stream; 0 means DefaultMaxLog
 	Runtime    *container.Runtime `json:"runtime,omitempty"`  // the container runtime; nil if the job has no image
 	GPUs       device.Grant       `json:"gpus,omitzero"`      // settings that expose its GPUs
 	As         runas.Account      `json:"as,omitzero"`        // the account that it runs as
 	Worker     entropy.WorkerID   `json:"worker,omitempty"`   // the worker's name; only for a batch job
 	Limits     Limits             `json:"limits,omitzero"`    // its resource limits
-	Inherits   *Inheritance       `json:"inherits,omitempty"` // nil means the supervisor's own
-	Program    string             `json:"program,omitempty"`  // the file to execute; "" means the one that its command names
+	Inherits   *Inheritance       `json:"inherits,omitempty"` // umask and rlimits; nil means the supervisor's own
+	Program    string             `json:"program,omitempty"`  // the file to execute; "" means look up the job's command
 	Same       exact.Run          `json:"same,omitzero"`      // the program and directory that the allowlist approved
 	Key        []byte             `json:"key,omitempty"`      // a multi-node member's private key, stored readable only by its account
 	Secrets    map[string][]byte  `json:"secrets,omitempty"`  // environment variables that are never stored; see Reveal
@@ -112,7 +112,7 @@ type Engine struct {
 	lastWasBrief atomic.Bool // the most recently ended run was shorter than briefRun
 
 	runs     sync.Map // *run by assignment, until it has finished
-	reading  sync.Map // assignments whose program has ended and whose files are read
+	reading  sync.Map // assignments whose program has exited and whose artifacts are being collected
 	programs sync.Map // *measured by assignment, while its command or setup runs
 
 	sampler meter.Sampler
@@ -289,7 +289,7 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 		}
 		select {
 		case <-e.closing:
-			return // the start is in the spool: the next supervisor reports it
+			return // the start is in the spool, so the next supervisor will report the run
 		case <-time.After(time.Second):
 		}
 	}
@@ -305,8 +305,8 @@ func (e *Engine) charge(c *entropy.Completion) {
 	}
 }
 
-// Stop asks running assignments to end: TERM, grace, KILL of the whole tree.
-// Others are ignored.
+// Stop sends TERM to the given assignments, and kills their process trees after the grace period. It ignores
+// assignments that are not running.
 func (e *Engine) Stop(stops []entropy.StopDirective) {
 	for _, s := range stops {
 		e.watch.Obey(s)
@@ -335,7 +335,7 @@ func (e *Engine) Held(ctx context.Context) ([]entropy.Held, error) {
 	_ = e.children.orphans() // reaps orphans that have exited
 	e.grants.Sync()
 	held, err := e.spool.Held(ctx)
-	_ = e.Running() // waits for a start that is in the spool, but not yet in runs
+	_ = e.Running() // takes mu, to wait for any start that is in the spool but not yet in e.runs
 	for i := range held {
 		held[i].Phase = e.setupPhase(held[i].AssignmentID)
 		if _, reads := e.reading.Load(held[i].AssignmentID); reads && !held[i].Spooled {

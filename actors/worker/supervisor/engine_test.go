@@ -78,7 +78,7 @@ func testLog(t *testing.T) *slog.Logger { return slog.New(slog.NewTextHandler(t.
 
 func first[A, B any](a A, _ B) A { return a }
 
-// sh returns an assignment of a shell script.
+// sh returns a start request for an assignment that runs a shell script.
 func sh(id, script string) StartItem {
 	return StartItem{Trust: boottime.Now() + time.Hour, Assignment: entropy.Assignment{JobID: entropy.JobID("job-" + id), AssignmentID: entropy.AssignmentID(id), Attempt: 1,
 		Spec: entropy.JobSpec{Command: []string{"/bin/sh", "-c", script}, Grace: entropy.Duration(100 * time.Millisecond)}}}

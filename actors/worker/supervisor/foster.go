@@ -51,7 +51,7 @@ func runLauncher() error {
 	}
 }
 
-// reapChild collects a child. EAGAIN means that it has not ended yet.
+// reapChild reaps a child process. The reply has EAGAIN if the child has not exited yet.
 func reapChild(pid int) (r launcherReply) {
 	for {
 		switch got, err := unix.Wait4(pid, &r.Status, unix.WNOHANG, &r.Usage); {
@@ -168,7 +168,7 @@ func (s socket) receive(body *bytes.Buffer) (h header, fds []int, err error) {
 // closeFiles closes the descriptors of a request whose control message was truncated.
 func closeFiles(messages []unix.SocketControlMessage) {
 	for i := range messages {
-		fds, _ := unix.ParseUnixRights(&messages[i]) // another kind of message has no files
+		fds, _ := unix.ParseUnixRights(&messages[i]) // other kinds of control message carry no descriptors
 		for _, fd := range fds {
 			_ = unix.Close(fd)
 		}

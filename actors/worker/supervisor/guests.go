@@ -23,7 +23,7 @@ import (
 
 const (
 	envStart   = "ENTROPY_RSH" // path of the ssh replacement, which takes a member and a command
-	startFile  = "rsh"         // that script; in member 0's TMPDIR, like the host files
+	startFile  = "rsh"         // the ssh replacement script; in member 0's TMPDIR, like the host files
 	mpiHosts   = "mpi-hosts"   // host file for Open MPI
 	mpichHosts = "mpich-hosts" // host file for MPICH
 	passFile   = "pass"        // credentials for this attempt, in every member's TMPDIR
@@ -156,7 +156,7 @@ func (r *run) launching() (env []string) {
 		return nil
 	}
 	start := r.temp + "/" + startFile
-	means := map[string]string{"RSH": "/bin/sh " + start, // the first word must exist on all hosts
+	means := map[string]string{"RSH": "/bin/sh " + start, // the command's first word must be a program that exists on all hosts
 		"PROGRAM": start, "ADDRESSES": r.temp + "/" + mpichHosts, "HOSTS": r.temp + "/" + mpiHosts,
 		"NET": network(a.Places), "MOST": strconv.Itoa(entropy.MaxMembers)}
 	list := append([]variable{{envStart, start}}, launchers...)

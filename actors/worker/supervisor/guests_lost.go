@@ -12,8 +12,8 @@ import (
 
 func (r *run) ledger() rsh.Ledger { return rsh.LedgerOf(r.temp + "/" + passFile) }
 
-// checkGuests decides whether member 0's exit status is the job's result. It is not if a lost member interrupted a
-// remote command or kept it from starting, regardless of how the script handled that.
+// checkGuests marks member 0 as stopped if the loss of another member interrupted a remote command or kept it from
+// starting, regardless of how the script handled that. Otherwise member 0's exit status is the job's result.
 func (r *run) checkGuests(c *entropy.Completion) {
 	a := &r.item.Assignment
 	if !a.LaunchesFirst() || a.Rank > 0 {
@@ -38,7 +38,7 @@ func (r *run) checkGuests(c *entropy.Completion) {
 	}
 }
 
-// absentGuest returns the rank of a member that has open commands and does not answer, or 0.
+// absentGuest returns the rank of a member that has unfinished remote commands and does not respond, or 0 if there is none.
 func (r *run) absentGuest() int {
 	pass := guest.Pass{Key: r.item.Key, Places: r.item.Assignment.Places}
 	absent := make([]int, len(pass.Places))

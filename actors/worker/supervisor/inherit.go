@@ -24,25 +24,25 @@ type Limit struct {
 	Hard uint64 `json:"hard"`
 }
 
-// Takeover gives jobs the environment of this process under a supervisor that an earlier
-// agent started. A nil Takeover changes nothing.
+// Takeover lets jobs inherit this agent's environment, umask and limits, even though an earlier agent started their
+// supervisor. A nil Takeover changes nothing.
 type Takeover struct {
-	// Impossible is set if the supervisor would give jobs another umask, other limits or open
-	// files of the earlier agent. It must be replaced before it starts more jobs.
+	// Impossible is set if the supervisor cannot give jobs this agent's umask and limits, or would pass them open files
+	// of the earlier agent. The supervisor must then be replaced before it starts more jobs.
 	Impossible bool
 
 	env      map[string]string // the variables that the supervisor would set differently
 	inherits *Inheritance      // nil if this system does not report them
 }
 
-// NewTakeover compares this process with a running supervisor.
+// NewTakeover returns the Takeover for the running supervisor that sent h, by comparing its settings with this process's.
 func NewTakeover(h Hello) *Takeover {
 	t := &Takeover{env: loginChanges(environOf(h.PID))}
 	t.inherits, t.Impossible = inheritanceFor(h)
 	return t
 }
 
-// loginChanges returns the login variables in which this process differs from an environment.
+// loginChanges returns this process's login variables whose values differ from those in environ.
 func loginChanges(environ []byte) map[string]string {
 	theirs := map[string]string{}
 	for v := range bytes.SplitSeq(environ, []byte{0}) {
@@ -60,8 +60,8 @@ func loginChanges(environ []byte) map[string]string {
 	return changes
 }
 
-// Apply adapts a job that is about to start. It adds the variables to the job's own, which take precedence over the
-// supervisor's in every release.
+// Apply adds this agent's settings to a job that is about to start. It adds the login variables to the job's own
+// variables, which take precedence over the supervisor's in every release.
 func (t *Takeover) Apply(it *StartItem) {
 	if t == nil {
 		return

@@ -24,7 +24,7 @@ func inheritanceFor(h Hello) (in *Inheritance, impossible bool) {
 		theirs := inheritanceOf(h.PID)
 		return nil, theirs != nil && (!in.equal(theirs) || leaksFiles(h.PID))
 	}
-	// Go raises this soft limit for itself and restores it in its children, so ask a child.
+	// Go raises its own soft limit on open files and restores it in children, so read the original from a child.
 	if out, err := exec.Command("/bin/sh", "-c", "ulimit -Sn").Output(); err == nil {
 		if n, err := strconv.ParseUint(strings.TrimSpace(string(out)), 10, 64); err == nil {
 			in.Limits[unix.RLIMIT_NOFILE].Soft = n
@@ -58,7 +58,7 @@ func limitsOf(pid int) []Limit {
 	return limits
 }
 
-// octalField reads a number from a file in /proc.
+// octalField reads the named octal field from a file in /proc, and reports whether it succeeded.
 func octalField(path, name string) (int, bool) {
 	b, err := os.ReadFile(path)
 	_, rest, found := strings.Cut(string(b), "\n"+name)
@@ -106,7 +106,7 @@ func (in *Inheritance) adopt() {
 	for i, l := range in.Limits {
 		var now unix.Rlimit
 		if unix.Prlimit(0, i, &unix.Rlimit{Cur: l.Soft, Max: l.Hard}, nil) != nil && unix.Prlimit(0, i, nil, &now) == nil {
-			_ = unix.Prlimit(0, i, &unix.Rlimit{Cur: min(l.Soft, now.Max), Max: now.Max}, nil) // as close as is allowed
+			_ = unix.Prlimit(0, i, &unix.Rlimit{Cur: min(l.Soft, now.Max), Max: now.Max}, nil) // get as close as allowed
 		}
 	}
 }

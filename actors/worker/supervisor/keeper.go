@@ -65,7 +65,7 @@ func (k *keeper) end(b *boxes, word string) {
 	if k.pid == 0 {
 		return
 	}
-	_, _ = io.WriteString(k.pipe, word) // it may have exited already
+	_, _ = io.WriteString(k.pipe, word) // the process may have exited already
 	k.pipe.Close()
 	_, _, _ = b.children.reap(k.pid)
 	k.pid = 0

@@ -35,7 +35,7 @@ func socketPair() ([2]int, error) { return [2]int{}, errors.ErrUnsupported }
 const receiveFlags = 0
 
 func pipeEnds() (ends [2]int, err error) {
-	syscall.ForkLock.RLock() // otherwise a concurrent fork would inherit them
+	syscall.ForkLock.RLock() // otherwise a concurrent fork would inherit the descriptors
 	defer syscall.ForkLock.RUnlock()
 	if err = syscall.Pipe(ends[:]); err == nil {
 		syscall.CloseOnExec(ends[0])
@@ -70,7 +70,7 @@ func childPIDs() []int { return nil }
 func firstInside(int) bool { return false }
 
 func environOf(pid int) []byte {
-	b, _ := system.Environ(pid) // it may have ended
+	b, _ := system.Environ(pid) // the process may have exited already
 	return b
 }
 

@@ -48,8 +48,9 @@ func beginsIn(attr *syscall.ProcAttr) int {
 	return -1
 }
 
-// maxMemory returns a child's peak resident set size in bytes, or 0 if it is unknown. The kernel keeps the peak
-// across exec, so a child starts with this process's. The margin allows for the kernel's approximate counters.
+// maxMemory returns a child's peak resident set size in bytes, or 0 if it is unknown. The kernel keeps the peak across
+// exec, so a child's figure is meaningful only if it exceeds this process's own peak. The margin allows for the
+// kernel's approximate counters.
 func maxMemory(usage *unix.Rusage) int64 {
 	var own unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &own) != nil || usage.Maxrss <= own.Maxrss+own.Maxrss/8 {
@@ -88,7 +89,7 @@ func hiddenFile() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "output"), nil
 }
 
-// peerOf returns the user at the other end of a socket.
+// peerOf returns the UID of the process at the other end of a socket.
 func peerOf(socket int) (uid int, err error) {
 	cred, err := unix.GetsockoptUcred(socket, unix.SOL_SOCKET, unix.SO_PEERCRED)
 	if err != nil {
@@ -100,7 +101,7 @@ func peerOf(socket int) (uid int, err error) {
 // awaitEnd blocks until a leader has exited, without reaping it. It uses a pidfd to avoid blocking a thread, because
 // there may be one leader for every slot.
 func awaitEnd(pid int) {
-	if fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK); err == nil { // Linux 5.10
+	if fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK); err == nil { // requires Linux 5.10
 		if readable(uintptr(fd)) { // fast path: a short job has already exited
 			_ = unix.Close(fd)
 			return
@@ -249,7 +250,7 @@ func environOf(pid int) []byte {
 		return nil
 	}
 	as := runas.Account{UID: int(st.Uid), GID: int(st.Gid)}
-	_ = as.Do(func() error { b, err = os.ReadFile(dir + "/environ"); return err }) // it may have ended
+	_ = as.Do(func() error { b, err = os.ReadFile(dir + "/environ"); return err }) // the process may have exited already
 	return b
 }
 

@@ -20,8 +20,8 @@ import (
 type Limits struct {
 	Memory    int64          `json:"memory,omitempty"`    // total bytes of all its processes, including page cache; 0 means no limit
 	CPU       entropy.Amount `json:"cpu,omitempty"`       // CPU share under contention; 0 means the share of one CPU
-	Processes int            `json:"processes,omitempty"` // processes and threads at once; 0: no limit
-	FileSize  int64          `json:"file_size,omitempty"` // bytes of each file that it writes; 0: no limit
+	Processes int            `json:"processes,omitempty"` // maximum processes and threads at once; 0 means no limit
+	FileSize  int64          `json:"file_size,omitempty"` // maximum size of each file that it writes, in bytes; 0 means no limit
 	Tame      bool           `json:"tame,omitempty"`      // set no_new_privs, which blocks sudo, and disable core dumps by default
 }
 
@@ -30,9 +30,9 @@ type controllers struct{ Memory, CPU, Processes bool }
 
 // cgroupLimits are the limits set on a cgroup. The zero value matches a new cgroup.
 type cgroupLimits struct {
-	memory int64 // 0: no limit
+	memory int64 // in bytes; 0 means no limit
 	weight int   // cpu.weight; 0 means usualWeight
-	pids   int   // 0: no limit
+	pids   int   // 0 means no limit
 }
 
 // usualWeight is the default cpu.weight of a cgroup. It stands for one CPU.
@@ -81,7 +81,7 @@ const (
 	LackGroups Lack = "groups" // there is no cgroup v2
 	LackMixed  Lack = "mixed"  // cgroup v1 has the controllers
 	LackMemory Lack = "memory" // the kernel was booted without the memory controller
-	LackRights Lack = "rights" // the worker may not make groups, or was given none of the controllers
+	LackRights Lack = "rights" // the worker may not create cgroups, or was delegated none of the controllers
 	LackRoom   Lack = "room"   // the worker's own processes occupy the parent cgroup
 )
 
@@ -118,7 +118,7 @@ func (s *slots) lacks() (Lack, string) {
 
 // memoryDisabled reports whether the kernel's options turn the memory controller off, as a Raspberry Pi's do.
 func memoryDisabled() bool {
-	options, _ := os.ReadFile("/proc/cmdline") // without it, the general diagnosis applies
+	options, _ := os.ReadFile("/proc/cmdline") // on error, the caller reports a more general cause
 	return disablesMemory(string(options))
 }
 
@@ -248,7 +248,7 @@ func (s *slots) renew(b *slot) error {
 
 // isDelegated reports whether systemd has delegated a cgroup.
 func isDelegated(dir string) bool {
-	if strings.HasPrefix(filepath.Base(dir), scopePrefix) && strings.HasSuffix(dir, ".scope") { // a user's manager may set no attribute
+	if strings.HasPrefix(filepath.Base(dir), scopePrefix) && strings.HasSuffix(dir, ".scope") { // a user's systemd instance may set no attribute
 		return true
 	}
 	for _, name := range []string{"user.delegate", "trusted.delegate"} { // systemd before 251 sets only the second, which only root can read

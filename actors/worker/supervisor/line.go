@@ -20,7 +20,7 @@ import (
 // line is a pipelined connection to the launcher process. The launcher answers each request before it reads the next,
 // so if it dies, only the first unanswered request is in doubt.
 type line struct {
-	// One socket for both directions would wake each reader whenever the other one reads.
+	// Requests and replies use separate sockets. With a single socket, each side would be woken whenever the other side reads.
 	conn, replies socket
 
 	asked  chan *request // sent and unanswered, in order
@@ -81,9 +81,10 @@ var (
 )
 
 const (
-	// maxStarts bounds the unanswered starts: their files are open twice, and a reap waits behind them.
+	// maxStarts limits the number of unanswered start requests. Each keeps its files open twice, and delays any reap
+	// request behind it.
 	maxStarts = 32
-	// maxAsked bounds all unanswered requests.
+	// maxAsked limits the total number of unanswered requests to the launcher.
 	maxAsked = 4 * maxStarts
 )
 
@@ -97,8 +98,9 @@ func restFor(starts int) time.Duration {
 	return min(time.Duration(starts)*forEach, most)
 }
 
-// startLine takes over two sockets. It calls begun for each process that was started, or may
-// have been, before its request ends.
+// startLine opens a connection to the launcher that sends requests on conn and reads the answers from replies. The
+// connection owns both sockets. It calls the function begun for each process that was, or may have been, started,
+// before the start request returns.
 func startLine(conn, replies socket, begun func(child)) *line {
 	l := &line{conn: conn, replies: replies, asked: make(chan *request, maxAsked), starts: make(chan struct{}, maxStarts), done: make(chan struct{})}
 	l.encoder = gob.NewEncoder(&l.message)
@@ -156,7 +158,7 @@ func (l *line) send(r *request) error {
 	return l.conn.send(l.message.Bytes(), fds)
 }
 
-// listen gives each request its reply, until the line is closed.
+// listen reads the launcher's replies and delivers each to its request, until the connection is closed.
 func (l *line) listen(begun func(child)) {
 	defer close(l.done)
 	_ = unix.SetNonblock(int(l.replies), true) // use Go's poller instead of blocking a thread
@@ -185,7 +187,7 @@ func (l *line) listen(begun func(child)) {
 
 // close closes the connection to a dead launcher, after delivering the replies that it wrote.
 func (l *line) close() {
-	_ = unix.Shutdown(int(l.conn), unix.SHUT_RDWR) // a child of the process may still hold the other ends
+	_ = unix.Shutdown(int(l.conn), unix.SHUT_RDWR) // a child of the launcher may still hold the other ends open
 	_ = unix.Shutdown(int(l.replies), unix.SHUT_RDWR)
 	l.mu.Lock()
 	l.closed = true

@@ -65,8 +65,7 @@ func checkDir(dir string) error {
 // Lookup returns the path that a job's command currently resolves to.
 func Lookup(spec *entropy.JobSpec) (string, error) { return lookup(spec) }
 
-// lookup returns the file that argv[0] names: as execvp(3) would find it with
-// the job's PATH, from the job's directory.
+// lookup resolves the job's argv[0] to a file as execvp(3) would, using the job's PATH and working directory.
 func lookup(spec *entropy.JobSpec) (string, error) {
 	if len(spec.Command) == 0 {
 		return "", entropy.Errorf(entropy.CodeInvalid, "the job has no command")
@@ -75,7 +74,7 @@ func lookup(spec *entropy.JobSpec) (string, error) {
 	if strings.Contains(name, "/") {
 		return lookupPath(name, spec)
 	}
-	if spec.Setup != nil { // it may be in the environment, which is not built yet
+	if spec.Setup != nil { // the program may be installed by the job's setup, which has not run yet
 		return name, nil
 	}
 	path := searchPath(spec)
@@ -130,7 +129,7 @@ func lookupInput(name string, spec *entropy.JobSpec) (string, error) {
 			return name, nil // relative to the working directory
 		}
 	}
-	if spec.Project != nil || spec.CountInputs() > len(spec.Inputs) { // their files are not listed here
+	if spec.Project != nil || spec.CountInputs() > len(spec.Inputs) { // the spec does not list the files of trees and job results
 		return name, nil
 	}
 	return "", entropy.Errorf(entropy.CodeInvalid, "command %q is relative to the working directory, which is new and contains only the job's inputs", name).

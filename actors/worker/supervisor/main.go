@@ -85,7 +85,7 @@ func mainErr(args []string) error {
 		signal.Reset(unix.SIGTERM)
 		return keep(*state, *keeps, os.Stdin, log)
 	}
-	system.PaceCollector(os.Getenv)                                // a supervisor never reaches the main function of its program
+	system.PaceCollector(os.Getenv)                                // a supervisor never reaches main, which normally does this
 	self := slices.Clone(os.Args[:max(len(os.Args)-len(args), 1)]) // this program and the arguments that select Main
 	return serve(*state, *version, *idleExit, self, term, log)
 }
@@ -174,7 +174,7 @@ func Spawn(ctx context.Context, command []string, state, version string, idleExi
 	args := append(append([]string{}, command[1:]...), "--state", state, "--release", version, "--idle-exit", idleExit.String())
 	system.CloseOnExec()
 	cmd := exec.Command(program, args...)
-	cmd.Dir = state // it must not keep another file system busy
+	cmd.Dir = state // so that the supervisor does not keep another file system busy
 	cmd.Env = append(os.Environ(), Marker+"=1")
 	cmd.Stderr = logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -196,7 +196,7 @@ func Spawn(ctx context.Context, command []string, state, version string, idleExi
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // reaps it if it ends before this process does
+		_ = cmd.Wait() // reap the supervisor if it exits before this process does
 		close(ended)
 	}()
 	var c *Client
@@ -204,7 +204,7 @@ func Spawn(ctx context.Context, command []string, state, version string, idleExi
 		c, err = Dial(ctx, state)
 	}
 	if err != nil {
-		_ = cmd.Process.Kill() // it runs nothing yet
+		_ = cmd.Process.Kill() // the supervisor has no jobs yet
 		select {
 		case <-ended:
 		case <-time.After(killTimeout):

@@ -45,7 +45,7 @@ func (r *run) members() []string {
 	return env
 }
 
-// interfaceOf returns the name of the network interface that has an address, or "".
+// interfaceOf returns the name of the network interface that has the given address, or "".
 func interfaceOf(address string) string {
 	interfaces, _ := net.Interfaces() // on error, programs choose an interface themselves
 	for _, in := range interfaces {

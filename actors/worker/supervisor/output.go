@@ -90,6 +90,6 @@ func unnamedFile() (*os.File, error) {
 
 func content(f *os.File) string {
 	b := make([]byte, container.MaxOutput)
-	n, _ := f.ReadAt(b, 0) // the end of the file is no error here
+	n, _ := f.ReadAt(b, 0) // io.EOF is expected
 	return string(b[:n])
 }

@@ -59,13 +59,13 @@ type child struct {
 	pid            int  // 0 until the launcher has reported it
 }
 
-// startTicks returns the start time that Linux gives a process now, in the unit of /proc (USER_HZ).
+// startTicks returns the start time that Linux would record for a process created now, in the clock ticks of /proc (USER_HZ).
 func startTicks() uint64 { return uint64(boottime.Now() / (10 * time.Millisecond)) }
 
 // launcherFlag makes the supervisor's program run as the launcher.
 const launcherFlag = "--foster"
 
-// start starts a process for a run. The launcher is nil when the supervisor itself
+// start starts a process for a run, and returns its PID and its launcher. The launcher is nil if the supervisor itself
 // is the parent.
 func (p *parent) start(w *startRequest, a *entropy.Assignment) (int, *launcher, error) {
 	p.waiting.Add(1)
@@ -226,7 +226,7 @@ func (h *launcher) watch(p *parent) {
 		starts, h.orphanedJobs, mortal = append(starts, c.Start), append(h.orphanedJobs, c.JobID), mortal || c.diesWithParent
 	}
 	slices.Sort(h.orphanedJobs)
-	if mortal { // otherwise no job was harmed
+	if mortal { // blame a job only if some run died with the launcher
 		h.suspect = p.suspects.blame(starts, time.Now(), true)
 	}
 	n := len(starts)
@@ -245,7 +245,7 @@ func (h *launcher) blames(job entropy.JobID) bool {
 	return h.suspect == job
 }
 
-// enter notes the start of a run.
+// enter records that the launcher has started a run's process.
 func (h *launcher) enter(c child) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

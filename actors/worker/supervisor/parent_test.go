@@ -99,7 +99,7 @@ func TestParentKilledInBurst(t *testing.T) {
 		if i%(jobs/killers) == 9 {
 			script = fmt.Sprintf("[ $PPID = %d ] || kill -9 $PPID; %s", s.pid, script)
 		}
-		items = append(items, sh(fmt.Sprint(i), script+" #"+strings.Repeat("x", i%8*15_000))) // more than the socket holds
+		items = append(items, sh(fmt.Sprint(i), script+" #"+strings.Repeat("x", i%8*15_000))) // more data than the socket buffer holds
 	}
 	ctx := await.Context(t, time.Minute)
 	if _, err := s.client.Start(ctx, items); err != nil {

@@ -50,7 +50,7 @@ func (r *run) makeWorkspace() error {
 	return r.dir.Make()
 }
 
-// array returns the array of the run's job, or "".
+// array returns the ID of the array that the run's job belongs to, or "".
 func (r *run) array() entropy.JobID {
 	if m := r.item.Assignment.Spec.Array; m != nil {
 		return m.Of

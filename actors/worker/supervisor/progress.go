@@ -36,7 +36,8 @@ func (r *run) report() report {
 	return at
 }
 
-// noteSnooze marks the end of a program that asked to snooze; see [entropy.ExitSnooze].
+// noteSnooze marks the completion as a snooze (a request to run again later) if the program asked for one; see
+// [entropy.ExitSnooze].
 func (r *run) noteSnooze(c *entropy.Completion) {
 	if c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != entropy.ExitSnooze {
 		return
@@ -63,6 +64,6 @@ func (r report) tail() string {
 		return ""
 	}
 	b := make([]byte, min(fi.Size(), maxReport))
-	n, _ := f.ReadAt(b, max(0, fi.Size()-maxReport)) // it may be written right now
+	n, _ := f.ReadAt(b, max(0, fi.Size()-maxReport)) // the job may be writing the file
 	return string(b[:n])
 }

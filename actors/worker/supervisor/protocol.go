@@ -16,10 +16,10 @@ import (
 // protocolVersion must match between agent and supervisor. Adding fields does not require a new version.
 const protocolVersion = 1
 
-// maxFrame bounds a message: a start of MaxBatch jobs with the largest specs.
+// maxFrame is the size limit of a message, in bytes. It fits a request to start MaxBatch jobs with the largest specs.
 const maxFrame = 1 << 30
 
-// The operations. Each is a request with one answer.
+// The operations of the protocol between agent and supervisor. Each request gets one reply.
 const (
 	opHello     = "hello"
 	opStart     = "start"
@@ -82,8 +82,8 @@ type Hello struct {
 	// stays comparable.
 	Terms *map[entropy.AssignmentID]Terms `json:"terms,omitempty"`
 
-	// Ceiling is the highest hard limit that it can give to jobs, by resource number. It is
-	// nil if the supervisor ignores [StartItem.Inherits].
+	// Ceiling is the highest hard limit that the supervisor can give to jobs, by resource number. It is nil if the
+	// supervisor ignores [StartItem.Inherits].
 	Ceiling *[]uint64 `json:"ceiling,omitempty"`
 }
 

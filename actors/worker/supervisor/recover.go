@@ -109,7 +109,7 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 	return e.spool.Sync(context.Background())
 }
 
-// salvageable returns spool.Start.Salvage for a job.
+// salvageable reports whether a job's checkpoint may be uploaded after a reboot; see spool.Start.Salvage.
 func salvageable(s *entropy.JobSpec) bool {
 	return s.Checkpoint != nil && s.Nodes == nil && !s.Retry.NoRetry && s.Disconnect.Worker != entropy.DisconnectStop
 }
@@ -144,7 +144,7 @@ func (e *Engine) logSizes(id entropy.AssignmentID) (stdout, stderr int64) {
 	return size("stdout"), size("stderr")
 }
 
-// killLeft ends the processes of runs and returns when they are gone.
+// killLeft kills the processes of a dead supervisor's runs, and waits until they are gone.
 func killLeft(spoolID string, starts []spool.Start, processes []*spool.Process) error {
 	ids := map[entropy.AssignmentID]bool{}
 	groups := map[string]bool{}

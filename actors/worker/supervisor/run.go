@@ -48,7 +48,7 @@ type run struct {
 	placed  time.Time // see workspace.Wanted.Placed
 	builder *run      // runs its setup; guarded by mu
 
-	activated map[string]string // the variables that its environment sets
+	activated map[string]string // the variables set by activating its software environment
 
 	meter     *meter.Meter                  // shared with the builder
 	phase     atomic.Pointer[entropy.Phase] // nil unless its command waits for a setup
@@ -59,7 +59,7 @@ type run struct {
 	tree     *tree     // nil before the process exists
 	box      *box      // nil unless it runs in a container
 	launcher *launcher // nil if the supervisor itself is the parent
-	ended    bool      // the leader has ended: its outcome is settled
+	ended    bool      // the leader has exited, so the run's outcome is final
 	over     bool      // its slot has been released, so it must not kill anything in that cgroup
 	reason   entropy.Reason
 	killed   bool
@@ -75,7 +75,7 @@ type run struct {
 	left      []leftover // processes that outlived its leader
 }
 
-// Term implements deadline.Target: it asks the processes to end.
+// Term implements deadline.Target. It asks the run's processes to exit.
 func (r *run) Term(reason entropy.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,7 +93,7 @@ func (r *run) Term(reason entropy.Reason) {
 		r.builder.Term(reason)
 	}
 	if r.batch != nil {
-		_ = r.item.As.Do(r.batch.job.MarkEnding) // without it, tasks get SIGTERM twice
+		_ = r.item.As.Do(r.batch.job.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
 	}
 	if r.tree != nil && r.item.Assignment.Guest() {
 		_ = r.item.As.Do(func() error { r.ledger().MarkStopping(); return nil }) // if this fails, the guest relies on the signal alone
@@ -104,7 +104,7 @@ func (r *run) Term(reason entropy.Reason) {
 	r.console.hangup(r.tree)
 }
 
-// Kill implements deadline.Target: it ends the processes.
+// Kill implements deadline.Target. It kills the run's processes.
 func (r *run) Kill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -128,7 +128,7 @@ func (r *run) main() {
 		StartedAt: began.UTC()}}
 	err := r.execute(&x)
 	if errors.Is(err, errClosing) {
-		return // the start is in the spool: the next supervisor reports it
+		return // the start is in the spool, so the next supervisor will report the run
 	}
 	if err != nil && !errors.Is(err, errSetupFailed) {
 		r.broken(&x.Completion, err)
@@ -187,7 +187,7 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case r.reason != "": // stopped before it began
 		c.Outcome, c.Reason, c.Message = stopped(r.reason), r.reason, ""
 		return
-	case isShortage(err): // not the job's fault, so it runs again at no cost
+	case isShortage(err): // not the job's fault, so it is rerun without counting a failure
 		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonContract, cut("its worker was out of a resource: "+err.Error())
 		return
 	case errors.Is(err, syscall.ENOENT), entropy.ErrorCode(err) == entropy.CodeInvalid:
@@ -271,7 +271,7 @@ func (r *run) execute(x *spool.Exit) error {
 	r.over = true
 	r.mu.Unlock()
 	b.vacant = err == nil && r.tree.vacant
-	r.e.slots.put(b) // first, because collecting may wait for descriptors
+	r.e.slots.put(b) // release the slot first, because collecting artifacts may wait for free descriptors
 	if err == nil {
 		r.untouched = r.leftNoTrace()
 		r.collect(x)
@@ -279,7 +279,7 @@ func (r *run) execute(x *spool.Exit) error {
 	return err
 }
 
-// spawn starts the process, unless the run was stopped before.
+// spawn starts the run's process, unless the run has already been stopped.
 func (r *run) spawn(b *slot) error {
 	p, err := r.program()
 	if err == nil {
@@ -383,7 +383,7 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	}
 	beginIn(attr, -1)
 	pid, second := r.e.children.fork(start)
-	if second == nil { // so the cgroup caused the first failure
+	if second == nil { // the retry succeeded, so the cgroup caused the first failure
 		r.e.slots.degrade(err)
 		b.cgroup.close()
 		b.cgroup = nil
@@ -405,7 +405,7 @@ func (r *run) rememberProcess(pid int, asked uint64) {
 	}
 }
 
-// wait blocks until the whole process tree is gone and describes the end.
+// wait blocks until the whole process tree is gone and records the outcome in c.
 func (r *run) wait(c *entropy.Completion) error {
 	defer r.stopMeasuring()
 	pid := r.tree.leader
@@ -421,7 +421,7 @@ func (r *run) wait(c *entropy.Completion) error {
 	status, usage, err := r.reap(pid)
 	if r.box == nil {
 		r.meter.Reaped(&usage)
-	} else if err := r.uncontain(status); err != nil { // its processes are not the leader's
+	} else if err := r.uncontain(status); err != nil { // a container's processes do not descend from the leader
 		return err
 	}
 	r.tree.awaitEnd(func() {

@@ -79,7 +79,7 @@ func (r *run) giveDirectories() error {
 	return r.e.root.GiveTemp(r.e.root.Temp(r.item.Assignment.AssignmentID), as.UID, as.GID)
 }
 
-// borrow sets up the run's temporary account, if it needs one, with an allocated UID.
+// borrow assigns the allocated UID to the run's temporary account. It does nothing if the run uses another kind of account.
 func (r *run) borrow(user int) {
 	if as := &r.item.As; as.Own {
 		as.UID, as.GID, as.Name, as.Shell = user, user, "job"+strconv.Itoa(user), "/bin/sh"

@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
-// The test's executable is the supervisor and the fake container runtime as well.
+// The test executable also acts as the supervisor and as the fake container runtime.
 func TestMain(m *testing.M) {
 	containertest.Main()
 	if len(os.Args) > 1 && os.Args[1] == "supervisor" {
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leftovers.Run(m))
 }
 
-// faked returns an assignment of a shell script in an image.
+// faked returns a start request for a shell script that runs in the fake container runtime.
 func faked(rt *containertest.FakeRuntime, id, script string) StartItem {
 	it := sh(id, script)
 	it.Runtime, it.Assignment.Spec.Image = rt.Runtime, "image"

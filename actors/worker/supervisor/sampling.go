@@ -50,13 +50,13 @@ func (r *run) startMeasuring(b *slot) {
 // stopMeasuring is called when the program's processes have ended.
 func (r *run) stopMeasuring() {
 	if time.Since(r.tree.began) >= meter.MinAge && !r.e.children.noOrphans() {
-		r.e.children.orphans() // reaps those that have ended
+		r.e.children.orphans() // reap the orphans that have exited
 	}
 	r.e.programs.Delete(r.tree.id)
 	r.meter.Detach()
 }
 
-// addSample adds the progress and the sample of a running program.
+// addSample adds a running program's progress and latest resource sample to h.
 func (e *Engine) addSample(h *entropy.Held) {
 	if v, ok := e.programs.Load(h.AssignmentID); ok {
 		m, now := v.(*measured), time.Now()
@@ -66,8 +66,8 @@ func (e *Engine) addSample(h *entropy.Held) {
 	}
 }
 
-// sample measures the runs until the engine closes, and sleeps while there are none. Nothing waits for it,
-// because reading /proc can hang with the process that it describes.
+// sample measures the runs until the engine closes, and sleeps while there are none. Nothing waits for it, because
+// reading /proc can block if the process being read is hung.
 func (e *Engine) sample() {
 	var next <-chan time.Time
 	for begun := e.begun; ; {
@@ -117,7 +117,7 @@ func (e *Engine) meterOfOrphan(pid int) *meter.Meter {
 	if m := e.sampler.Owner(pid); m != nil {
 		return m
 	}
-	group, _ := unix.Getpgid(pid) // each of these matches no run if it fails
+	group, _ := unix.Getpgid(pid) // errors are ignored here and below: a failed lookup matches no run
 	session, _ := unix.Getsid(pid)
 	cgroups, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
 	_, cgroup, _ := strings.Cut(strings.TrimSpace(string(cgroups)), "0::")
@@ -133,8 +133,8 @@ func (e *Engine) meterOfOrphan(pid int) *meter.Meter {
 	return nil
 }
 
-// SeeGPUs passes one query of the host's GPUs, by UUID, to the samples of the running jobs.
-// A supervisor of an earlier release returns an error.
+// SeeGPUs adds the readings from one query of the host's GPUs, keyed by UUID, to the samples of the running jobs. An
+// older supervisor returns an error.
 func (c *Client) SeeGPUs(ctx context.Context, readings map[string]entropy.GPUSample) error {
 	return c.call(ctx, opGPUs, readings, nil)
 }

@@ -20,13 +20,13 @@ func SpawnApart(ctx context.Context, command []string, state, version string, id
 		ctx, cancel := context.WithTimeout(ctx, scopeTimeout)
 		defer cancel()
 		if c, err := Spawn(ctx, apart, state, version, idleExit); err == nil {
-			return c, nil // otherwise the supervisor's log has the error
+			return c, nil // on failure, the error is in the supervisor's log
 		}
 	}
 	return Spawn(ctx, command, state, version, idleExit)
 }
 
-// scopePrefix begins the name of a scope that was delegated to a supervisor.
+// scopePrefix is the name prefix of a systemd scope that was delegated to a supervisor.
 const scopePrefix = "entropy-jobs-"
 
 // scopeTimeout bounds the wait for a service manager that does not answer.
@@ -57,7 +57,7 @@ func inScope(command []string) []string {
 		"--property=After=remote-fs.target", "--property=TasksMax=infinity"}
 	if os.Geteuid() != 0 {
 		if !lingers() {
-			return nil // its jobs would end when the user logs out
+			return nil // in a scope, jobs would be killed when the user logs out
 		}
 		argv = append(argv, "--user")
 	}

@@ -34,7 +34,7 @@ type server struct {
 	once  sync.Once
 }
 
-// listen opens the socket of a state directory, for its owner only.
+// listen creates the supervisor's socket in a state directory. Only the socket's owner may connect.
 func listen(state string) (net.Listener, error) {
 	_ = os.Remove(filepath.Join(state, "supervisor.sock")) // the caller holds the lock, so any existing socket is stale
 	var l net.Listener
@@ -221,7 +221,7 @@ func (s *server) held(ctx context.Context, b heldBody) (any, error) {
 func (s *server) exits(ctx context.Context, b exitsBody) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.Wait)
 	defer cancel()
-	time.Sleep(restFor(int(s.engine.parent.waiting.Load()))) // each batch costs the control plane three calls
+	time.Sleep(restFor(int(s.engine.parent.waiting.Load()))) // let exits accumulate: each batch takes three calls to the control plane
 	s.engine.grants.Gather(ctx)
 	s.engine.spool.Gather(ctx, b.After, b.Limit, b.Delay)
 	list, err := s.engine.spool.Exits(ctx, b.After, b.Limit)
@@ -256,7 +256,7 @@ func (s *server) leaveIfIdle() {
 // other end the agent holds until it has connected.
 func (s *server) watchSpawner(in *os.File) {
 	if fi, err := in.Stat(); err != nil || fi.Mode()&os.ModeNamedPipe == 0 {
-		return // started by hand
+		return // the supervisor was started manually, not by an agent
 	}
 	_, _ = io.Copy(io.Discard, in) // wait for EOF
 	s.leaveIfIdle()

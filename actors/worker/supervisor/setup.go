@@ -27,7 +27,7 @@ const shellPath = "/bin/sh"
 // SetupCommand returns the command that runs a setup's script.
 func SetupCommand(script string) []string { return []string{shellPath, "-c", script} }
 
-// builds lets one run at a time build an environment. It is safe for concurrent use.
+// builds ensures that only one run at a time builds a given environment. It is safe for concurrent use.
 type builds struct {
 	mu      sync.Mutex
 	running map[workspace.Environment]*build
@@ -169,7 +169,7 @@ func (r *run) build(c *entropy.Completion, log *workspace.Log) (err error) {
 	var size int64
 	if as.Own {
 		size, err = env.Seal(as.UID)
-	} else { // other processes of the account may swap files for links meanwhile
+	} else { // seal with the account's permissions, because its other processes may replace files with symlinks
 		err = as.Do(func() (err error) { size, err = env.Seal(0); return err })
 	}
 	if err == nil {
@@ -190,7 +190,7 @@ func (r *run) runSetup(c *entropy.Completion, log *workspace.Log, script, cwd st
 	spec.Command, spec.Cwd, spec.Checkpoint, spec.Console, spec.Nodes = SetupCommand(script), cwd, nil, nil, nil
 	child.item.Program, child.item.Same, child.activated = shellPath, exact.Run{}, r.activated
 	child.item.Assignment.Rank, child.item.Assignment.Members, child.item.Assignment.Places = 0, 0, nil
-	if spec.Batch != nil { // it has the submitter's variables, and installers need a place for their caches
+	if spec.Batch != nil { // the submitter's HOME and TMPDIR may not be writable here, and installers need them for caches
 		spec.Env = maps.Clone(spec.Env)
 		maps.DeleteFunc(spec.Env, func(name, dir string) bool { return (name == "HOME" || name == "TMPDIR") && !r.mayUse(dir, unix.W_OK) })
 	}
@@ -229,7 +229,7 @@ func (r *run) projectDefaults(env []string) []string {
 	}
 	given := r.withEnvironment().Env
 	defaults := map[string]string{"PYTHONUNBUFFERED": "1"}
-	// The other variables would override a job's own OMP_NUM_THREADS.
+	// Skip the defaults if the job sets OMP_NUM_THREADS, because the other variables would override it.
 	if _, own := given[threadVariables[0]]; !own && a.Resources[entropy.ResourceCPU] > 0 {
 		for _, name := range threadVariables {
 			defaults[name] = strconv.FormatInt(int64((a.Resources[entropy.ResourceCPU]+entropy.Unit-1)/entropy.Unit), 10)
@@ -251,10 +251,11 @@ func (r *run) projectDefaults(env []string) []string {
 	return env
 }
 
-// envEnvironment is set for jobs with a setup.
+// envEnvironment is the variable that holds the directory that a job's setup installs into. Only jobs with a setup have it.
 const envEnvironment = "ENTROPY_ENV_DIR"
 
-// withEnvironment returns the job's spec, with the variables of its environment, and its programs first in its PATH.
+// withEnvironment returns the job's spec, extended with the variables of the environment that its setup built. The
+// environment's bin directory comes first in PATH.
 func (r *run) withEnvironment() *entropy.JobSpec {
 	spec := &r.item.Assignment.Spec
 	if r.plan.Setup == nil {

@@ -29,12 +29,12 @@ const (
 	noLoginFile = "/run/nologin"
 )
 
-// shutdownReason returns why a run that the supervisor did not stop has ended if its host shuts
-// down, and otherwise "".
+// shutdownReason returns the reason to report for a run that ended because the host is shutting down, or "" if it did
+// not. It applies to runs that the supervisor did not stop.
 //
-// Init sends SIGTERM to the jobs and the supervisor in no fixed order, and a job may handle it and
-// exit with any code, even 0. So the result waits briefly for that signal. Before it, init stops
-// services that a job may need, so a failure during a shutdown is not the job's own.
+// Init sends SIGTERM to the jobs and the supervisor in no fixed order, and a job may handle it and exit with any code,
+// even 0. So the result waits briefly for the supervisor's SIGTERM. Even earlier, init stops services that a job may
+// need, so a failure during a shutdown is not the job's fault.
 func (e *Engine) shutdownReason(c *entropy.Completion, ran time.Duration, mayRerun bool) entropy.Reason {
 	grace := min(ran/100, quietTermGrace).Truncate(10 * time.Millisecond) // so a run below 1 s does not wait
 	if _, err := os.Stat(noLoginFile); err == nil || c.Signal == "SIGTERM" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGTERM) {
@@ -81,7 +81,7 @@ func (e *Engine) hostIsStopping() bool {
 	ctx, cancel := context.WithTimeout(e.stopping, 5*time.Second)
 	defer cancel()
 	if systemctl, err := exec.LookPath("systemctl"); err == nil {
-		if out, _ := e.children.output(ctx, []string{systemctl, "is-system-running"}); out.Stdout != "" { // without an answer, the last one stands
+		if out, _ := e.children.output(ctx, []string{systemctl, "is-system-running"}); out.Stdout != "" { // without output, keep the previous state
 			s.stopping = strings.TrimSpace(out.Stdout) == "stopping"
 		}
 	}

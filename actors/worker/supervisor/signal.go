@@ -22,7 +22,7 @@ type Signal struct {
 	// it kills neither a wrapper script nor a program that is still starting. Otherwise it goes
 	// to the first process of the job or its container.
 	Handled bool `json:"handled,omitempty"`
-	// Steps sends it to the srun processes of a batch job, which pass it on. There may be none.
+	// Steps sends the signal to a batch job's srun processes, if it has any. They forward it to their tasks.
 	Steps bool `json:"steps,omitempty"`
 }
 
@@ -40,8 +40,8 @@ func (c *Client) Signal(ctx context.Context, s Signal) (sent bool, err error) {
 	return reply.Sent, err
 }
 
-// Signal signals a running assignment, and reports whether any process was signaled. None is
-// if the assignment has not started or has ended, or if the required handler is missing.
+// Signal signals a running assignment, and reports whether any process was signaled. It reports false if the assignment
+// has not started or has ended, or if the required handler is missing.
 func (e *Engine) Signal(s Signal) (sent bool, err error) {
 	number := unix.SignalNum(s.Name)
 	if number == 0 {
@@ -63,7 +63,8 @@ func (p process) alive() bool {
 	return ok && !now.Ended && now.Started == p.Started
 }
 
-// deliver signals the processes that how selects. It holds mu throughout, so that the leader is not reaped meanwhile.
+// deliver sends a signal to the run's processes, selected by how.Handled and how.Steps. It holds mu throughout, so that
+// the leader is not reaped meanwhile.
 func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	var missed bool
 	defer func() { // without mu, because the output file may hang
@@ -141,7 +142,7 @@ func lookUp(pids []int) map[int]process {
 	return all
 }
 
-// hasAncestor reports whether an ancestor of p among all matches.
+// hasAncestor reports whether the function matches returns true for any ancestor of p in the given process table.
 func hasAncestor(all map[int]process, p process, matches func(pid int) bool) bool {
 	for range len(all) { // a reused pid could form a cycle
 		if p = all[p.Parent]; p.pid == 0 {
@@ -163,7 +164,8 @@ func (s signalSet) has(n unix.Signal) bool { return s>>(n-1)&1 == 1 }
 // Go does, and Bash with an EXIT trap. Such a handler does not show that the program is ready.
 func (s signalSet) catchAll() bool { return s.has(unix.SIGSYS) && s.has(unix.SIGVTALRM) }
 
-// catchAllDelay is how long a job must have run before a catch-all handler counts.
+// catchAllDelay is how long a job must have run before a handler for all signals is taken as a sign that it is ready;
+// see catchAll.
 const catchAllDelay = time.Minute
 
 // receivers returns the outermost processes that handle a signal. Their descendants are left

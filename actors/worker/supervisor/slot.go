@@ -152,7 +152,7 @@ func newPipe() (*pipe, error) {
 
 // reset clears any flags, such as O_NONBLOCK, and modes that the last run set on the write end.
 func (p *pipe) reset() {
-	_, _ = unix.FcntlInt(p.w.Fd(), unix.F_SETFL, 0) // neither fails on an open pipe
+	_, _ = unix.FcntlInt(p.w.Fd(), unix.F_SETFL, 0) // neither call fails on an open pipe
 	_ = unix.Fchmod(int(p.w.Fd()), 0o600)
 }
 

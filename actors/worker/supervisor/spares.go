@@ -54,13 +54,13 @@ type spares struct {
 	idle []*place // the newest last
 }
 
-// dirs returns the directories of a place, in the order of its marks.
+// dirs returns the paths of p's directories, in the same order as their recorded states.
 func (s *spares) dirs(p *place) [4]string {
 	d := s.root.Dir(p.id)
 	return [...]string{d.Path(), d.Scratch(), d.Artifacts(), s.root.Temp(p.id)}
 }
 
-// mark records the state of a place's directories.
+// mark records the current state of p's directories, so that later modifications can be detected.
 func (s *spares) mark(p *place) {
 	dirs := s.dirs(p)
 	s.probe.Do(func() { s.precise = pristine.Precise(dirs[0]) })
@@ -125,7 +125,7 @@ func (s *spares) remove(id entropy.AssignmentID) error {
 	return s.root.Remove(id)
 }
 
-// clear discards all idle places.
+// clear removes all unused directories from the pool.
 func (s *spares) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

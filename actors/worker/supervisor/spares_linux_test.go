@@ -51,7 +51,7 @@ func (s *series) follows(first, second func() StartItem) (directory, account boo
 	var seen [2]os.FileInfo
 	for i, next := range []func() StartItem{first, second} {
 		s.run(next())
-		dir, err := os.Open(s.e.root.Dir(s.last).Scratch()) // an open directory keeps its inode number
+		dir, err := os.Open(s.e.root.Dir(s.last).Scratch()) // keep the directory open, so that its inode number is not reused
 		if err != nil {
 			s.t.Fatal(err)
 		}

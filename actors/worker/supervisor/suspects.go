@@ -35,7 +35,7 @@ type suspicion struct {
 }
 
 type suspect struct {
-	Ran    time.Duration `json:"ran"`    // how long it had run when the supervisor was killed
+	Ran    time.Duration `json:"ran"`    // how long the job had run when the supervisor was killed
 	Deaths int           `json:"deaths"` // how many supervisors died while it ran
 }
 
@@ -140,7 +140,7 @@ func (s *suspects) acquit(id entropy.JobID, deaths int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.Trial = ""
-	if v := s.state.Jobs[id]; v.Deaths == deaths && v.Ran < maxTrial/2 { // otherwise the trial may have been too short
+	if v := s.state.Jobs[id]; v.Deaths == deaths && v.Ran < maxTrial/2 { // for a job that ran longer, the trial may have been too short
 		delete(s.state.Jobs, id)
 	}
 	close(s.trial)
@@ -148,7 +148,7 @@ func (s *suspects) acquit(id entropy.JobID, deaths int) {
 	s.save()
 }
 
-// save writes the file. The caller holds mu.
+// save writes the state to disk. The caller holds mu.
 func (s *suspects) save() {
 	b, err := json.Marshal(&s.state)
 	if err == nil {

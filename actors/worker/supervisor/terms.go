@@ -16,7 +16,7 @@ type Terms struct {
 	Shards     bool          `json:"shards,omitempty"`
 }
 
-// TermsOf returns the terms of a job that began at a time on the boot clock.
+// TermsOf returns the [Terms] of a job, given its spec and its start time on the boot clock.
 func TermsOf(s *entropy.JobSpec, began time.Duration) Terms {
 	return Terms{Began: began, RunTimeout: s.RunTimeout.D(), Grace: s.Grace.D(), NoRetry: s.Retry.NoRetry,
 		Saves: s.Checkpoint != nil, Shards: s.Checkpoint != nil && s.Checkpoint.Shards}

@@ -106,7 +106,7 @@ func (t *tree) sweep() (left []leftover) {
 		if t.vacant = t.children.noOrphans(); !t.vacant {
 			left = named(t.orphans())
 		}
-		_ = unix.Kill(-t.leader, unix.SIGKILL) // strays are found by awaitEnd
+		_ = unix.Kill(-t.leader, unix.SIGKILL) // awaitEnd finds the processes that left the group
 	case t.cgroup.populated():
 		left = named(t.cgroup.pids())
 		t.killed = true

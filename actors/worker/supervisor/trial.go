@@ -123,7 +123,7 @@ func (r *run) try(ctx context.Context, b *slot, limits bounds, take int) ([]byte
 	if err != nil {
 		return nil, fmt.Errorf("start a trial: %w", err)
 	}
-	stop := context.AfterFunc(ctx, func() { _ = unix.Kill(-pid, unix.SIGKILL) }) // it is not reaped yet
+	stop := context.AfterFunc(ctx, func() { _ = unix.Kill(-pid, unix.SIGKILL) }) // safe, because the process is not reaped yet
 	said, err := io.ReadAll(io.LimitReader(out, 64<<10))
 	r.e.children.await(pid)
 	stop()

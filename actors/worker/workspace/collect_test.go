@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// site is the directories of a run in a test.
+// site holds the directories of a run under test.
 type site struct {
 	t         *testing.T
 	work, art string
@@ -26,7 +26,7 @@ type site struct {
 
 func newSite(t *testing.T) *site { return &site{t, t.TempDir(), t.TempDir()} }
 
-// write makes files whose content is their name. "a -> b" makes a link.
+// write creates files in dir, each with its own name as its content. A name of the form "a -> b" creates a symlink.
 func (s *site) write(dir string, names ...string) {
 	s.t.Helper()
 	for _, name := range names {

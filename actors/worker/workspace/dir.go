@@ -30,7 +30,7 @@ const workDir = "work"
 // scratchDir is the working directory of an assignment, in its workspace.
 const scratchDir = "scratch"
 
-// The streams of an assignment.
+// The names of an assignment's output streams.
 const (
 	Stdout = "stdout"
 	Stderr = "stderr"
@@ -144,13 +144,13 @@ type Dir struct {
 	shared      bool // it is in the directory for jobs that run under other accounts
 }
 
-// Path returns the directory itself.
+// Path returns the path of the workspace.
 func (d Dir) Path() string { return d.path }
 
 // Scratch returns the assignment's own working directory.
 func (d Dir) Scratch() string { return d.path + "/" + scratchDir }
 
-// Artifacts returns the directory whose every file is an artifact.
+// Artifacts returns the artifact directory. Every file that the job leaves there becomes an artifact.
 func (d Dir) Artifacts() string { return d.path + "/artifacts" }
 
 // Inputs returns the directory of the inputs.
@@ -165,7 +165,7 @@ func (d Dir) InputsOrEmpty(n int) string {
 	return d.Inputs()
 }
 
-// Log returns the file of a stream, which may not exist.
+// Log returns the path of an output stream's log file. The file may not exist.
 func (d Dir) Log(stream string) string { return d.path + "/" + stream }
 
 // Make creates the workspace, keeping any directories that already exist.
@@ -183,12 +183,12 @@ func (d Dir) Make() error {
 	return nil
 }
 
-// remakeRoot tries to create a deleted directory of workspaces. It never creates the state directory, which may be on
-// an unmounted disk.
+// remakeRoot tries to recreate the parent directory of the workspaces after it was deleted. It never creates the state
+// directory, which may be on an unmounted disk.
 func (d Dir) remakeRoot() {
 	if root := filepath.Dir(d.path); !d.shared {
 		_ = os.Mkdir(root, 0o700)
-	} else if makePassable(filepath.Dir(root)) == nil { // another account may have taken its place
+	} else if makePassable(filepath.Dir(root)) == nil { // another account may have recreated the shared directory
 		_ = makePassable(root)
 	}
 }
@@ -199,7 +199,7 @@ func (d Dir) Remove() error {
 	if unix.Access(d.path, unix.F_OK) == unix.ENOENT {
 		return nil
 	}
-	// Most jobs leave nothing behind, which needs no walk.
+	// Most jobs leave their directories empty, so try rmdir before walking the tree.
 	_ = unix.Rmdir(d.Scratch())
 	_ = unix.Rmdir(d.Artifacts())
 	if err := unix.Rmdir(d.path); err == nil || errors.Is(err, unix.ENOENT) {

@@ -19,7 +19,7 @@ func Enclosing(dir string) string {
 		switch {
 		case kind != workDir && kind != tempDir, unix.Access((&Root{path: parent}).emptyInputs(), unix.F_OK) != nil:
 		case kind == workDir && unix.Access(temps.dir, unix.F_OK) == nil: // Go handlers have no temporary directory
-			return temps.of(entropy.AssignmentID(filepath.Base(dir))) // the workspace stays until the result is delivered
+			return temps.of(entropy.AssignmentID(filepath.Base(dir))) // the workspace outlives the attempt until its result is delivered
 		default:
 			return dir
 		}

@@ -48,7 +48,7 @@ func (e Environment) Source() string { return e.build() + "/src" }
 // Dir returns the directory that the setup installs into.
 func (e Environment) Dir() string { return e.build() + "/env" }
 
-// Use reports whether the environment is built, and notes that it is used.
+// Use reports whether the environment is built, and updates its time of last use.
 func (e Environment) Use() bool {
 	now := time.Now()
 	return os.Chtimes(e.ready(), now, now) == nil
@@ -83,7 +83,7 @@ func (e Environment) Admit(accounts bool) (gid int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	seed, _ := strconv.ParseInt(filepath.Base(dir)[:7], 16, 32) // so that two workers on a host agree
+	seed, _ := strconv.ParseInt(filepath.Base(dir)[:7], 16, 32) // so that two workers on a host choose the same GID
 	for _, groups := range tenantGroups {
 		for i := 0; i < groups.count && (i == 0 || taken[gid]); i++ {
 			gid = groups.first + (int(seed)+i)%groups.count
@@ -102,7 +102,7 @@ func unlessExists(err error) error {
 	return err
 }
 
-// SetupEntries returns the entries at or below some paths, and the directories that lead to them.
+// SetupEntries returns the entries of m at or below the given paths, and their ancestor directories.
 func SetupEntries(m *tree.Manifest, paths []string) (entries []tree.Entry) {
 	parents := make(map[string]bool)
 	for _, p := range paths {
@@ -185,7 +185,7 @@ func (e Environment) Publish(size int64) error {
 	return atomicfile.Write(e.ready(), strconv.AppendInt(nil, size, 10), 0o600)
 }
 
-// Cached is something that takes up space in the worker's cache.
+// Cached describes one entry of the worker's cache, such as a built environment.
 type Cached struct {
 	Path string
 	Size int64
@@ -222,7 +222,7 @@ func (r *Root) eachEnvironment(f func(Environment)) {
 	if r == nil {
 		return
 	}
-	tenants, _ := os.ReadDir(r.environments()) // most workers have none
+	tenants, _ := os.ReadDir(r.environments()) // on most workers the directory does not exist
 	for _, t := range tenants {
 		list, _ := os.ReadDir(filepath.Join(r.environments(), t.Name()))
 		for _, e := range list {

@@ -57,7 +57,7 @@ type SetupPlan struct {
 	Environment Environment `json:"environment"`
 	Script      string      `json:"script"`
 	Paths       []string    `json:"paths,omitempty"` // the files and directories of the layers that the script can see
-	// Packages means that the script installs packages of the project, and can see all of it.
+	// Packages means that the script installs packages of the project, and can therefore see all of the project's files.
 	Packages bool `json:"packages,omitempty"`
 }
 

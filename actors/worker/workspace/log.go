@@ -23,7 +23,7 @@ type Log struct {
 	lost     int64   // bytes lost since the last successful write
 	failed   error   // the error that last caused output to be lost
 
-	delay time.Duration // see Delay; 0 once it is over
+	delay time.Duration // see Delay; 0 once the delay has ended
 	timer *time.Timer   // ends the delay
 }
 
@@ -42,7 +42,7 @@ func (l *Log) Delay(d time.Duration) *Log {
 	return l
 }
 
-// Take returns the whole output if it is still delayed, and nil otherwise. The log is then empty.
+// Take removes and returns the log's whole output if [Log.Delay] is still holding it in memory. Otherwise it returns nil.
 func (l *Log) Take() (output []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -13,8 +13,8 @@ func CanMount() bool { return false }
 // Mount always fails.
 func (Dir) Mount(*Plan, int, int, *os.File) error { return errors.ErrUnsupported }
 
-// Unmount has nothing to do.
+// Unmount does nothing on macOS.
 func (Dir) Unmount() error { return nil }
 
-// Retain has nothing to do.
+// Retain does nothing on macOS.
 func (Dir) Retain(*Plan, []spool.File) error { return nil }

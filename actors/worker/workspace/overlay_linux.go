@@ -72,7 +72,8 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 // optionEscaper quotes a path in the options of an overlay.
 var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
 
-// mountOverlay mounts an overlay. It creates the directory work, and others with that prefix.
+// mountOverlay mounts an overlay at target. It creates the overlay's work directory at the path work, and further
+// directories whose paths have that prefix.
 func mountOverlay(target, upper, work string, lowers []string, userns *os.File) error {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		return err
@@ -98,7 +99,7 @@ func mountOverlay(target, upper, work string, lowers []string, userns *os.File) 
 	return nil
 }
 
-// mountMapped mounts a directory read-only at another place, with its owners mapped.
+// mountMapped mounts dir read-only at a second path, with file ownership translated by the user namespace userns.
 func mountMapped(dir, at string, userns *os.File) error {
 	if err := os.Mkdir(at, 0o700); err != nil {
 		return err
@@ -133,8 +134,8 @@ func (d Dir) Unmount() error {
 	return removeAll(state)
 }
 
-// Retain makes collected files outlast the mounts: it copies those that are still in a layer, or
-// in the input directory, into the workspace. The job's processes are gone.
+// Retain keeps collected files available after the overlays are unmounted. It copies those that are still in a layer,
+// or in the input directory, into the workspace. The job's processes must be gone.
 func (d Dir) Retain(p *Plan, files []spool.File) error {
 	own, err := filepath.EvalSymlinks(d.path)
 	for i := 0; i < len(files) && err == nil; i++ {

@@ -123,6 +123,6 @@ func (r *Root) Close() {
 	}
 	if list, err := os.ReadDir(r.shared); err == nil &&
 		!slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() != ownerFile && e.Name() != programFile }) {
-		_ = os.RemoveAll(r.shared) // it is made again when it is needed
+		_ = os.RemoveAll(r.shared) // the directory is recreated when needed
 	}
 }

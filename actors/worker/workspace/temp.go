@@ -141,7 +141,7 @@ func ownLink(link string) bool {
 	return err == nil && (base == tempDir || base == scratchDir) && owned(link)
 }
 
-// owned reports whether a link is this user's.
+// owned reports whether this user owns the symlink.
 func owned(link string) bool {
 	var st unix.Stat_t
 	return unix.Lstat(link, &st) == nil && int(st.Uid) == os.Geteuid()

@@ -11,7 +11,7 @@ type ActorRecord struct {
 	Stateful bool   `json:"stateful,omitempty"` // the actor has loaded or saved state
 	Saved    uint64 `json:"saved,omitempty"`    // version of the event that holds the saved state; 0 if none
 	Checksum uint32 `json:"checksum,omitempty"` // checksum of the saved state
-	Through  uint64 `json:"through,omitempty"`  // the last message that the state covers
+	Through  uint64 `json:"through,omitempty"`  // number of the last message that the saved state reflects
 	Ends     uint64 `json:"ends,omitempty"`     // Mail.Seq of the last child-end notice that the state covers
 
 	// WakeAfter is set once the attempt has asked to sleep. A child-end notice with a higher Seq wakes the actor.
@@ -20,7 +20,7 @@ type ActorRecord struct {
 	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
 
 	Began    uint64 `json:"began,omitempty"`    // version of the first start event since the last sleep
-	Read     uint64 `json:"read,omitempty"`     // the last message that this attempt has confirmed
+	Read     uint64 `json:"read,omitempty"`     // number of the last message that this attempt has confirmed reading
 	Replied  uint64 `json:"replied,omitempty"`  // the highest message number that has a reply
 	Handling uint64 `json:"handling,omitempty"` // tracked after a failure: the last message delivered, until the attempt asks for more
 	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress
@@ -30,7 +30,7 @@ type ActorRecord struct {
 	LastRejected uint64 `json:"last_rejected,omitempty"` // the number of the newest rejected message
 
 	Gaps  Gaps `json:"gaps,omitempty"`  // message numbers that were skipped after restores
-	Stale bool `json:"stale,omitempty"` // the attempt is from before a restore
+	Stale bool `json:"stale,omitempty"` // the attempt started before the control plane was restored
 
 	Claims    uint64 `json:"claims,omitempty"`    // version of the oldest event with an open [ChildClaim]; 0 if there is none
 	Children  int    `json:"children,omitempty"`  // children and timers that the saved state does not cover
@@ -63,7 +63,7 @@ type ActorAttrs struct {
 	Unread   int     `json:"unread,omitempty"`   // the job's final event
 }
 
-// ChildClaim ties one request of an attempt to a child or a delayed message.
+// ChildClaim records which child job or delayed message belongs to a request that an actor's attempt made.
 type ChildClaim struct {
 	Request string `json:"request,omitempty"` // unique within the attempt; "" removes the claim on a child that was refused
 	Work    string `json:"work,omitempty"`    // hash of the requested work

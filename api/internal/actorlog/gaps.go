@@ -20,7 +20,7 @@ func (gaps Gaps) Count(n uint64) uint64 {
 	return count
 }
 
-// Number returns the number of the nth message.
+// Number returns the message number of the nth message, skipping the numbers in gaps.
 func (gaps Gaps) Number(n uint64) uint64 {
 	for _, g := range gaps {
 		if n >= g.First {

@@ -1,6 +1,6 @@
 package plain
 
-// Applied returns a copy of an entity after some events. A nil entity starts from its zero value.
+// Applied returns a copy of an entity with the given events applied. A nil entity is treated as the zero value.
 func Applied[T, E any, P interface {
 	*T
 	Apply(E) error

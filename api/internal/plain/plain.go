@@ -1,5 +1,4 @@
-// Package plain holds the small functions that the packages below api share and that
-// their users do not need.
+// Package plain holds small helper functions that the api packages share but do not export.
 package plain
 
 // System is the source system of the events that the control plane records.

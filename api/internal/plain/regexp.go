@@ -5,8 +5,7 @@ import (
 	"sync"
 )
 
-// LazyRegexp returns a function that compiles an expression at its first call, so that the start
-// of a program does not pay for it.
+// LazyRegexp returns a function that compiles expr on its first call, so that compilation does not slow down program startup.
 func LazyRegexp(expr string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
 }

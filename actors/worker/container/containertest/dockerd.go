@@ -23,7 +23,7 @@ func startDaemon(t testing.TB) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = syscall.Unmount(dir+"/run/netns/default", syscall.MNT_DETACH) // dockerd leaves it, if a container ran
+		_ = syscall.Unmount(dir+"/run/netns/default", syscall.MNT_DETACH) // dockerd leaves this mounted if a container ran
 		if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
@@ -51,7 +51,7 @@ func serve(t testing.TB, ready func() bool, program string, args ...string) {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = server.Wait() // its output explains a failure
+		_ = server.Wait() // if the server failed, its output says why
 		close(exited)
 	}()
 	t.Cleanup(func() {

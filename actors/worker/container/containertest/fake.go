@@ -33,7 +33,7 @@ const (
 
 const fakeDir = "ENTROPY_TEST_RUNTIME"
 
-// Fake makes a fake runtime for a test and for the processes it starts.
+// Fake creates a fake container runtime for a test and its child processes.
 func Fake(t testing.TB) *FakeRuntime {
 	t.Helper()
 	self, err := os.Executable()
@@ -49,13 +49,13 @@ func Fake(t testing.TB) *FakeRuntime {
 	return &FakeRuntime{&container.Runtime{Kind: container.Docker, Program: filepath.Join(dir, container.Docker), User: "0:0"}, dir}
 }
 
-// Set switches a failure on.
+// Set makes the runtime simulate the given failure, such as [Down].
 func (f *FakeRuntime) Set(t testing.TB, failure, value string) {
 	t.Helper()
 	mustWrite(t, filepath.Join(f.dir, failure), value)
 }
 
-// Clear switches a failure off.
+// Clear stops simulating the given failure.
 func (f *FakeRuntime) Clear(t testing.TB, failure string) {
 	t.Helper()
 	if err := os.Remove(filepath.Join(f.dir, failure)); err != nil {
@@ -205,7 +205,7 @@ func (f fake) remove(names []string) int {
 			}
 			pid, err := strconv.Atoi(string(b[strings.LastIndexByte(string(b), '\n')+1:]))
 			must(err)
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited already
 			must(os.Remove(filepath.Join(f.dir, n)))
 		}
 	})

@@ -18,7 +18,7 @@ import (
 func Podman(t testing.TB) *container.Runtime {
 	t.Helper()
 	testenv.Program(t, container.Podman)
-	dir, err := os.MkdirTemp("", "entropybox") // t.TempDir is removed before the containers are
+	dir, err := os.MkdirTemp("", "entropybox") // t.TempDir would be deleted before the containers are removed
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	minInodes = 32
 	maxOutput = 4096 // bytes of a command's output that are kept
-	maxQuoted = 200  // characters of its last line
+	maxQuoted = 200  // characters of the output's last line that are quoted
 )
 
 // Disk checks the file system of a directory without writing to it. A negative minFree allows a full disk.
@@ -83,7 +83,7 @@ func Command(ctx context.Context, command string) string {
 	return fmt.Sprintf("health check failed: %.*s", maxQuoted, text[strings.LastIndexByte(text, '\n')+1:])
 }
 
-// tail keeps the last maxOutput bytes.
+// tail is a writer that keeps only the last maxOutput bytes written to it.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {

@@ -9,13 +9,13 @@ import (
 const (
 	// timeout is how long a check may take.
 	timeout = 30 * time.Second
-	// recheckInterval is the longest time between two runs of a check that fails.
+	// recheckInterval is the longest time between two runs of a failing check.
 	recheckInterval = 5 * time.Second
-	// minInterval is the shortest time between two runs.
+	// minInterval is the shortest time between two runs of a check.
 	minInterval = time.Second
 )
 
-// Watch repeats one check. It is safe for concurrent use.
+// Watch runs one health check periodically. It is safe for concurrent use.
 type Watch struct {
 	subject  string
 	interval time.Duration
@@ -25,12 +25,14 @@ type Watch struct {
 	began    atomic.Pointer[time.Time] // start time of the running check, or nil
 }
 
-// NewWatch returns a watch that is not running yet. If the check hangs, the reported reason refers to it by subject.
+// NewWatch returns a watch that is not running yet. If the check hangs, the reported reason uses the argument subject
+// to describe it.
 func NewWatch(subject string, interval time.Duration, check func(ctx context.Context, failing bool) string) *Watch {
 	return &Watch{subject: subject, interval: interval, check: check, wake: make(chan struct{}, 1)}
 }
 
-// Reason returns the newest result, and whether there is one yet.
+// Reason returns the reason from the latest check, which is "" if the check passed. The result known is false until
+// there is a first result.
 func (w *Watch) Reason() (reason string, known bool) {
 	if r := w.reason.Load(); r != nil {
 		return *r, true
@@ -72,7 +74,7 @@ func (w *Watch) Run(ctx context.Context, changed func(reason string)) {
 	}
 }
 
-// runOnce reports a check that hangs, and keeps waiting for it, so that hung checks do not pile up.
+// runOnce runs the check once. If the check hangs, runOnce reports that and keeps waiting, so that hung checks do not pile up.
 func (w *Watch) runOnce(ctx context.Context, changed func(string)) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

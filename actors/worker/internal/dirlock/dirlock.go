@@ -37,7 +37,8 @@ import (
 const (
 	touchInterval = time.Second
 	pollInterval  = 200 * time.Millisecond
-	// probeTime is long enough to see a touch, even if file times have a resolution of one second.
+	// probeTime is how long a probe waits for the holder to touch the lock file. It is long enough even if file times
+	// have a resolution of one second.
 	probeTime = 3 * time.Second
 	// staleAfter is how long Acquire watches an untouched lock before it breaks it.
 	staleAfter = 7 * time.Second
@@ -155,7 +156,7 @@ func (l *Lock) contested() []*Lock {
 func (l *Lock) Holder(ctx context.Context) string {
 	found := make(chan string, 1)
 	go func() {
-		holder, _ := watchAll(ctx, l.contested(), probeTime) // Acquire reports a problem
+		holder, _ := watchAll(ctx, l.contested(), probeTime) // on error, Acquire fails later and reports it
 		found <- holder
 	}()
 	select {
@@ -215,7 +216,7 @@ func (l *Lock) Hold(ctx context.Context, inDoubt func() bool, suspend func(why s
 		case err == nil && !own && inDoubt():
 			why = s.holder() + " has its lock"
 		case asked || l.always && !own:
-			if err := l.answerProbe(own); err != nil && !gone(err) { // a directory that was just removed is created next time
+			if err := l.answerProbe(own); err != nil && !gone(err) { // if the directory was just removed, the next iteration recreates it
 				if failure = cmp.Or(failure, err); asked && inDoubt() {
 					why = "it cannot write its lock: " + err.Error()
 				}
@@ -237,6 +238,6 @@ func (l *Lock) answerProbe(own bool) error {
 	if own {
 		return l.as.Do(l.touch)
 	}
-	_ = l.remove(l.path) // the job may have restored an older lock; create reports a problem
+	_ = l.remove(l.path) // the job may have restored an old lock file; if this fails, create returns the error
 	return l.create()
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
-// inAttempts runs f in virtual time, with the locks of two attempts. The first has acquired its own.
+// inAttempts runs f in virtual time, with the locks of two attempts. The first attempt has already acquired its lock.
 func inAttempts(t *testing.T, f func(t *testing.T, first, second *Lock)) {
 	synctest.Test(t, func(t *testing.T) {
 		a := entropy.Assignment{JobID: "j", Number: 7, LostLocks: []string{"j"}, Spec: entropy.JobSpec{Cwd: t.TempDir(), Batch: &entropy.Batch{}}}

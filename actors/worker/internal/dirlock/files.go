@@ -49,9 +49,9 @@ func (l *Lock) read() (s state, err error) {
 // gone reports whether an error means that the file was removed, here or by another NFS client.
 func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESTALE) }
 
-// refresh makes an NFS client forget that the file did not exist.
+// refresh clears an NFS client's cached lookup result, which may say that the lock file does not exist.
 func (l *Lock) refresh() {
-	_ = l.as.Do(func() error { // the next read reports a problem
+	_ = l.as.Do(func() error { // if this fails, the next read returns the error
 		for _, name := range []string{filepath.Dir(filepath.Dir(l.path)), filepath.Dir(l.path)} {
 			dir, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 			if err != nil {
@@ -94,7 +94,7 @@ func (l *Lock) makeDir() error {
 			f.Close()
 		}
 	} else if errors.Is(err, fs.ErrExist) {
-		if info, err := os.Lstat(dir); err == nil && !info.IsDir() { // a link could lead to a .gitignore of the user's
+		if info, err := os.Lstat(dir); err == nil && !info.IsDir() { // a symlink could lead to the user's own .gitignore
 			return fmt.Errorf("%s is not a directory", dir)
 		}
 		return nil
@@ -105,11 +105,11 @@ func (l *Lock) makeDir() error {
 // remove removes the lock file or the probe, and their directory if it is then empty.
 func (l *Lock) remove(name string) error {
 	return l.as.Do(func() error {
-		if info, err := os.Lstat(filepath.Dir(l.path)); err != nil || !info.IsDir() { // a link could lead to a .gitignore of the user's
+		if info, err := os.Lstat(filepath.Dir(l.path)); err != nil || !info.IsDir() { // a symlink could lead to the user's own .gitignore
 			return cmp.Or(err, error(unix.ENOTDIR))
 		}
 		err := os.Remove(name)
-		_ = unix.Rmdir(filepath.Dir(l.path)) // the next holder may have it already
+		_ = unix.Rmdir(filepath.Dir(l.path)) // fails if the next holder already uses the directory
 		return err
 	})
 }

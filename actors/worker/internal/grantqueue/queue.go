@@ -34,7 +34,7 @@ const (
 type Item[T any] struct {
 	ID      entropy.AssignmentID `json:"id"`
 	Grant   entropy.Grant        `json:"grant"`
-	StartBy time.Duration        `json:"start_by"` // on the queue's clock
+	StartBy time.Duration        `json:"start_by"` // start deadline, on the queue's clock
 	Job     T                    `json:"job"`
 	JobID   entropy.JobID        `json:"job_id"`
 }
@@ -60,7 +60,7 @@ type Queue[T any] struct {
 	pools    map[uint32]*pool[T]
 	running  map[entropy.AssignmentID]run[T]
 	returned []entropy.Refusal
-	waiting  int // in all pools
+	waiting  int // number of waiting grants in all pools
 
 	urgent   bool          // a job has ended that the control plane shows as running
 	low      int           // Gather ends when no more than this many grants wait
@@ -81,8 +81,8 @@ type run[T any] struct {
 	reported bool
 }
 
-// New returns an empty queue. It calls start with its lock held. Start must record the jobs in
-// the spool and begin them, or fail and begin none.
+// New returns an empty queue. It calls start with its lock held. That function must either record all the jobs in the
+// spool and start them, or return an error and start none.
 func New[T any](now func() time.Duration, start func([]T) error) *Queue[T] {
 	return &Queue[T]{now: now, start: start, pools: map[uint32]*pool[T]{}, running: map[entropy.AssignmentID]run[T]{}}
 }
@@ -135,7 +135,7 @@ func (p *pool[T]) stalled(now time.Duration) bool {
 	return len(p.waiting) > 0 && (now >= p.waiting[0].StartBy || now-p.lastStart > minStall+3*cmp.Or(p.runTime, firstRunTime))
 }
 
-// fill starts the grants of a pool that have a slot.
+// fill starts as many of a pool's waiting grants as it has free slots.
 func (q *Queue[T]) fill(p *pool[T], now time.Duration) {
 	next := p.waiting[:max(0, min(p.slots-p.running, len(p.waiting)))]
 	if len(next) == 0 {
@@ -200,7 +200,7 @@ func (q *Queue[T]) Recall() {
 	}
 }
 
-// Sync returns once the starts that are under way are in the spool.
+// Sync waits until any starts in progress have been written to the spool.
 func (q *Queue[T]) Sync() { q.Done() }
 
 // Gather waits for results to accumulate, so that they share a flush and a commit. It returns when half of the

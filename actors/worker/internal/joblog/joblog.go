@@ -1,4 +1,4 @@
-// Package joblog makes a job's output as durable as its exit.
+// Package joblog ensures that a job's output survives a power cut whenever its exit record does.
 package joblog
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
-// maxSpooled bounds a stream that is copied into the exit, in bytes.
+// maxSpooled is the size limit, in bytes, of an output stream that is copied into the exit record.
 const maxSpooled = 4 << 10
 
 // Seal ensures that a successful job's output survives a power cut. Call it before the exit is spooled.
@@ -38,7 +38,7 @@ func Seal(x *spool.Exit, dir workspace.Dir, limit int64, maySpool bool) {
 				return whole
 			}
 		}
-		_ = flush(log) // if output is lost after all, its upload leaves a note
+		_ = flush(log) // if output is lost, the upload adds a note to the result
 		return nil
 	}
 	short.Stdout, short.Stderr = seal(workspace.Stdout, x.Stdout, short.Stdout), seal(workspace.Stderr, x.Stderr, short.Stderr)

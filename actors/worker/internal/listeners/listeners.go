@@ -37,7 +37,7 @@ func At(at netip.AddrPort) ([]Socket, error) {
 // HeldBy reports whether one of the processes has the socket open.
 func (s Socket) HeldBy(pids []int) bool { return slices.ContainsFunc(pids, s.heldBy) }
 
-// Account returns the name of the account that owns the socket, or its number.
+// Account returns the name of the account that owns the socket, or its UID if the name is unknown.
 func (s Socket) Account() string {
 	id := strconv.FormatUint(s.uid, 10)
 	if u, err := user.LookupId(id); err == nil {

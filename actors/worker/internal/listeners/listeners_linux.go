@@ -48,7 +48,7 @@ func (s Socket) heldBy(pid int) bool {
 	if inspect() == nil && held {
 		return true
 	}
-	// Root without CAP_SYS_PTRACE, as under the systemd unit, sees a process's files only as its owner.
+	// Without CAP_SYS_PTRACE, as under the systemd unit, root must act as a process's owner to see its open files.
 	var st syscall.Stat_t
 	if syscall.Geteuid() != 0 || syscall.Stat("/proc/"+strconv.Itoa(pid), &st) != nil {
 		return false

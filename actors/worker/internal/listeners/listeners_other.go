@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// onPort asks lsof, which shows an ordinary account only its own processes.
+// onPort lists the sockets that listen on a port, using lsof. Without root, lsof shows only this account's processes.
 func onPort(port uint16) (found []Socket, err error) {
 	number := strconv.Itoa(int(port))
 	out, err := exec.Command("/usr/sbin/lsof", "-nP", "-iTCP:"+number, "-sTCP:LISTEN", "-Fputn").Output()
-	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited { // it exits with 1 if it finds nothing
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited { // lsof exits with 1 if it finds nothing
 		return nil, err
 	}
 	var s Socket
@@ -29,7 +29,7 @@ func onPort(port uint16) (found []Socket, err error) {
 				s.addr = netip.IPv6Unspecified()
 			}
 		case 'n':
-			if at, err := netip.ParseAddrPort(value); err == nil { // else it is *:PORT
+			if at, err := netip.ParseAddrPort(value); err == nil { // otherwise the value is *:PORT
 				s.addr = at.Addr()
 			}
 			found = append(found, s)

@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// family follows the processes of one job. Only the sampler's goroutine uses it.
+// family tracks the processes of one job. Only the sampler's goroutine uses it.
 type family struct {
 	processes []process
 	dropped   counters // usage of ended processes that no other process accounts for
 
 	memory   int64     // the sum of the proportional set sizes; 0 if unknown
-	memoryAt time.Time // when it was read
+	memoryAt time.Time // when memory was read
 	layout   int64     // a checksum of the processes' memory counters at that time
 }
 
-// reading is the state of a family at one time.
+// reading is the total resource use of a job's processes at one time.
 type reading struct {
 	counters
-	dropped counters // the part that no exit status will report
+	dropped counters // the part of the counters that no process's exit status will include
 	helpers counters // what helper processes have used since the previous reading
 	hasIO   bool
 	memory  int64 // 0 if unknown
 }
 
-// read updates the processes, and returns their sum and the pids that have ended.
+// read rereads the job's processes from /proc. It returns their total resource use and the PIDs of those that have exited.
 func (f *family) read(fs *procFS, job Job) (r reading, ended []int) {
 	// Parents are read first, so that a child which is reaped meanwhile never counts twice.
 	slices.SortFunc(f.processes, func(a, b process) int { return cmp.Or(cmp.Compare(a.started, b.started), a.pid-b.pid) })
@@ -70,7 +70,7 @@ func (f *family) keepCounters(p process, gone map[int]process) {
 		ancestor = gone[ancestor].parent
 	}
 	switch i := slices.IndexFunc(f.processes, func(o process) bool { return o.pid == ancestor }); {
-	case i < 0: // its CPU time arrives through Meter.Reaped
+	case i < 0: // no ancestor is left in the job; Meter.Reaped records the CPU time
 		f.dropped.add(counters{read: p.read, written: p.written})
 	case f.processes[i].discards:
 		f.dropped.add(p.counters)

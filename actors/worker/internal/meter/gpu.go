@@ -13,9 +13,9 @@ const (
 	idleGPU = 0.01
 	// staleGPU is the age at which a reading no longer describes a GPU.
 	staleGPU = 35 * time.Second
-	// missedQuery is twice the interval at which the agent reads GPUs.
+	// missedQuery is the gap between GPU queries that indicates a missed one. It is twice the agent's query interval.
 	missedQuery = 20 * time.Second
-	// leastCovered is the share of a run that readings must cover for a mean.
+	// leastCovered is the fraction of a run that the readings must cover for a mean utilization to be reported.
 	leastCovered = 0.75
 )
 
@@ -28,11 +28,11 @@ type gpu struct {
 	queries, answers int
 	busy             float64 // sum of the utilization readings
 	peak             *int64
-	since            time.Time     // when the job got it
+	since            time.Time     // when the job got the GPU
 	unwatched        time.Duration // time without queries, such as while the agent is stopped
 }
 
-// SeeGPUs records one query of the host's GPUs, by UUID. A GPU that is missing is unknown.
+// SeeGPUs records the readings from one query of the host's GPUs, keyed by UUID. A GPU without a reading has unknown utilization.
 func (m *Meter) SeeGPUs(readings map[string]entropy.GPUSample, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -67,7 +67,7 @@ func (g *gpu) record(s entropy.GPUSample, now time.Time) {
 	g.at, g.last = now, s
 }
 
-// gap returns the time since the last query if one was missed, and otherwise 0.
+// gap returns the time since the last GPU query if that is long enough to indicate a missed query, and otherwise 0.
 func (g *gpu) gap(now time.Time) time.Duration {
 	if d := now.Sub(cmp.Or(g.at, g.since)); d > missedQuery {
 		return d

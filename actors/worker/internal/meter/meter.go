@@ -15,9 +15,9 @@ import (
 type Job interface {
 	// AsOwner calls f with the rights of the job's account.
 	AsOwner(f func() error) error
-	// Output returns how many bytes it has written to standard output and error.
+	// Output returns how many bytes the program has written to standard output and error.
 	Output() int64
-	// Report returns the text of its newest progress report, or "".
+	// Report returns the text of the program's latest progress report, or "".
 	Report() string
 }
 
@@ -33,11 +33,12 @@ const (
 	activeCPU     = 0.03      // cores
 	activeRead    = 128 << 10 // bytes per second; each start of a program reads several KiB
 	activeWritten = 256       // bytes per second
-	// burst is how many seconds of a rate a job may use at once, beyond the rate itself.
+	// burst is the allowance for short spikes above these rates, in seconds' worth of the rate.
 	burst = 2
 )
 
-// threshold is a leaky bucket, so that the coarse CPU clock does not make polling look like work.
+// threshold detects use above a rate with a leaky bucket. CPU time advances in coarse ticks, so a plain comparison
+// would mistake light polling for activity.
 type threshold float64
 
 func (t *threshold) exceeded(used, rate float64, elapsed time.Duration) bool {
@@ -98,7 +99,7 @@ func (m *Meter) Reaped(u *unix.Rusage) {
 	m.reaped.add(counters{user: time.Duration(u.Utime.Nano()), system: time.Duration(u.Stime.Nano())})
 }
 
-// due returns the program if it is old enough for a sample, and the CPU time reaped so far.
+// due returns the attached program and the CPU time of its reaped processes, or nil if the program is younger than [MinAge].
 func (m *Meter) due(now time.Time) (Job, counters) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,8 +109,8 @@ func (m *Meter) due(now time.Time) (Job, counters) {
 	return m.job, m.reaped
 }
 
-// SeeReport counts a progress report if it differs from the previous one. An empty report is a file
-// that is being rewritten.
+// SeeReport counts a progress report if it differs from the previous one. An empty report is ignored, because it means
+// that the job is rewriting the file.
 func (m *Meter) SeeReport(text string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,7 +19,7 @@ var start = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
 func TestActivity(t *testing.T) {
 	for name, c := range map[string]struct {
-		each, helpers counters // per second
+		each, helpers counters // resource use per second
 		output        int64
 		gpu           float64
 		quiet         bool

@@ -13,7 +13,8 @@ import (
 // tick is the unit of CPU times in /proc.
 const tick = 10 * time.Millisecond
 
-// counters only rise during the life of a process. They include the children that it has reaped.
+// counters holds the cumulative CPU time and I/O of a process, including those of the children that it has reaped. The
+// values never decrease.
 type counters struct {
 	user, system  time.Duration
 	read, written int64
@@ -29,7 +30,7 @@ func (c *counters) raise(o counters) {
 	*c = counters{max(c.user, o.user), max(c.system, o.system), max(c.read, o.read), max(c.written, o.written)}
 }
 
-// process is one reading of a process.
+// process is a snapshot of one process, read from /proc.
 type process struct {
 	counters
 	pid, parent int
@@ -41,11 +42,11 @@ type process struct {
 	discards    bool // it ignores SIGCHLD, so the kernel drops the counters of its children
 }
 
-// procFS reads /proc into one buffer. On other systems every read fails.
+// procFS reads files in /proc, reusing one buffer. On systems other than Linux, every read fails.
 type procFS struct{ buffer [4096]byte }
 
-// file returns a file of a process, valid until the next call. Root without CAP_SYS_PTRACE may
-// read some files only as the account of job, which may be nil.
+// file returns the content of /proc/PID/NAME, which is valid until the next call. Root without CAP_SYS_PTRACE can read
+// some files only by acting as the job's account. The argument job may be nil.
 func (f *procFS) file(pid int, name string, job Job) (text []byte) {
 	read := func() error {
 		fd, err := unix.Open("/proc/"+strconv.Itoa(pid)+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -58,7 +59,7 @@ func (f *procFS) file(pid int, name string, job Job) (text []byte) {
 		return err
 	}
 	if errors.Is(read(), unix.EACCES) && job != nil {
-		_ = job.AsOwner(read) // the text stays empty
+		_ = job.AsOwner(read) // on error, text stays empty
 	}
 	return text
 }
@@ -67,7 +68,7 @@ func (f *procFS) stat(pid int) (process, bool) { return parseStat(pid, f.file(pi
 
 // parseStat reads the format of proc_pid_stat(5), and uses its field numbers.
 func parseStat(pid int, text []byte) (process, bool) {
-	end := bytes.LastIndexByte(text, ')') // the name may contain anything
+	end := bytes.LastIndexByte(text, ')') // the command name may itself contain parentheses
 	var field [34]int64
 	n := 3
 	for word := range bytes.FieldsSeq(text[end+1:]) {
@@ -93,7 +94,7 @@ func leadingNumber(text []byte) (n int64) {
 	return n
 }
 
-// numberAfter returns the number that follows a key.
+// numberAfter returns the number that follows key in text, and whether there is one.
 func numberAfter(text []byte, key string) (int64, bool) {
 	_, rest, ok := bytes.Cut(text, []byte(key))
 	return leadingNumber(bytes.TrimLeft(rest, " ")), ok

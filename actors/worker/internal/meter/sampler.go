@@ -34,10 +34,11 @@ type Sampler struct {
 	walked  int64       // see family.readMemory
 }
 
-// Roots returns the meter of a process whose parent belongs to no job, or nil.
+// Roots finds the job of a process that cannot be identified through its parent, because the parent belongs to no job.
+// It returns the job's meter, or nil.
 type Roots func(pid, parent int) *Meter
 
-// Owner returns the meter that had a process in the last round, or nil.
+// Owner returns the meter of the job that a process belonged to in the last sampling round, or nil.
 func (s *Sampler) Owner(pid int) *Meter {
 	v, _ := s.owners.Load(pid)
 	m, _ := v.(*Meter)
@@ -59,11 +60,11 @@ func (s *Sampler) Round(meters []*Meter, roots Roots, now time.Time) time.Durati
 		s.sample(m, now, pause)
 		interval += time.Duration(len(m.family.processes)) * perProcess
 	}
-	return min(interval, maxInterval) + rand.N(minInterval/4) // a fixed interval could always meet the same phase of a loop
+	return min(interval, maxInterval) + rand.N(minInterval/4) // add jitter, so that samples do not align with a job's own loop
 }
 
 func (s *Sampler) sample(m *Meter, now time.Time, pause time.Duration) {
-	job, reaped := m.due(now) // before the processes are read, so that none counts twice
+	job, reaped := m.due(now) // call this before reading the processes, so that none is counted twice
 	if job == nil {
 		return
 	}

@@ -12,9 +12,9 @@ import (
 type Mark struct {
 	status     status
 	entries    int
-	counted    bool   // the directory was seen to have that many entries
+	counted    bool   // the number of entries has been verified
 	precise    bool   // see Precise
-	attributes string // only if not precise
+	attributes string // recorded only if precise is false
 }
 
 type status struct {

@@ -36,15 +36,15 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 	return g, nil
 }
 
-// Signal sends a request to end, stop or continue to the whole group. Other signals go only to the command, because
-// they would kill children that have no handler.
+// Signal sends s to the whole process group if it is a request to terminate, stop or continue. Other signals go only to
+// the command, because they would kill children that have no handler.
 func (g *Group) Signal(s syscall.Signal) {
 	switch {
 	case g.ended.Load():
 	case s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGTERM || s == syscall.SIGKILL, s == syscall.SIGSTOP || s == syscall.SIGCONT:
-		_ = syscall.Kill(-g.cmd.Process.Pid, s) // it may have ended
+		_ = syscall.Kill(-g.cmd.Process.Pid, s) // the process may have exited already
 	default:
-		_ = g.cmd.Process.Signal(s) // it may have ended
+		_ = g.cmd.Process.Signal(s) // the process may have exited already
 	}
 }
 

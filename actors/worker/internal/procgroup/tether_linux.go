@@ -25,7 +25,7 @@ func KillAtExit(group int) (Tether, error) {
 // Close kills the group.
 func (t Tether) Close() {
 	for _, fd := range t {
-		_ = unix.Close(fd) // nothing was written
+		_ = unix.Close(fd) // nothing was written, so an error loses no data
 	}
 }
 

@@ -19,14 +19,15 @@ import (
 //	stopping      on another member: its supervisor is about to send SIGTERM
 type Ledger string
 
-// LedgerOf returns the ledger next to a member's credentials file. Its leading dot protects it from rm -r $TMPDIR/*.
+// LedgerOf returns the ledger that is stored next to a member's credentials file. Its name starts with a dot, which
+// protects it from rm -r $TMPDIR/*.
 func LedgerOf(passFile string) Ledger { return Ledger(filepath.Dir(passFile) + "/.remote") }
 
 // Open records a command before it starts, because its launcher may be killed at any time.
 // The returned function removes the record.
 func (l Ledger) Open(rank int) (settle func(), err error) {
 	f, err := os.CreateTemp(string(l), "open-"+strconv.Itoa(rank)+"-")
-	if errors.Is(err, fs.ErrNotExist) { // see Unsettled
+	if errors.Is(err, fs.ErrNotExist) { // the job has deleted the ledger; see Unsettled
 		return func() {}, nil
 	}
 	if err != nil {
@@ -35,7 +36,8 @@ func (l Ledger) Open(rank int) (settle func(), err error) {
 	return func() { _ = os.Remove(f.Name()) }, f.Close() // a leftover record only causes one extra connection check
 }
 
-// Unsettled returns the members that have open commands, or all other members if the job has deleted the ledger.
+// Unsettled returns the ranks of the members with commands that are not known to have ended by themselves. If the job
+// has deleted the ledger, it returns all ranks except 0.
 func (l Ledger) Unsettled(members int) (ranks []int) {
 	entries, err := os.ReadDir(string(l))
 	for rank := 1; rank < members; rank++ {
@@ -66,14 +68,14 @@ func (l Ledger) Broken(members int) int {
 	return 0
 }
 
-// MarkStopping records that the supervisor is stopping this member, so later command exits may be forced.
+// MarkStopping records that the supervisor is stopping this member, so a command that exits later may have been killed.
 func (l Ledger) MarkStopping() { l.mark("stopping") }
 
 // Stopping reports whether MarkStopping was called.
 func (l Ledger) Stopping() bool { return l.has("stopping") }
 
 func (l Ledger) mark(name string) {
-	_ = os.Mkdir(string(l)+"/"+name, 0o700) // it may exist; without it, the open record still counts
+	_ = os.Mkdir(string(l)+"/"+name, 0o700) // the mark may exist already; if this fails, the command's open record still counts
 }
 
 func (l Ledger) has(name string) bool {

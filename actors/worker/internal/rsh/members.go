@@ -20,10 +20,10 @@ type Members struct {
 	Ask func(rank int, command string, stdout io.Writer) error
 }
 
-// nameQueries print the names that only a host itself knows. The second may wait for DNS.
+// nameQueries lists the shell commands that print a host's names, which other hosts may not know. The second may wait for DNS.
 var nameQueries = []string{"command -p uname -n", "command -p hostname -f; command -p hostname -I"}
 
-// find returns the rank of the member that has a name or address.
+// find returns the rank of the member with the given host name or address.
 func (m Members) find(host string) (int, error) {
 	if host == "localhost" {
 		return m.Own, nil
@@ -50,7 +50,8 @@ func (m Members) find(host string) (int, error) {
 	}
 }
 
-// match returns a member that has a name, with or without its domain, or -1.
+// match returns the rank of the member that has host among its names, with or without the domain, or -1 if there is
+// none. It returns an error if members at different addresses match.
 func (m Members) match(host string, names [][]string) (int, error) {
 	same := func(name string) bool {
 		short, _, _ := strings.Cut(name, ".")
@@ -72,7 +73,7 @@ func (m Members) match(host string, names [][]string) (int, error) {
 	return found, nil
 }
 
-// query adds the words that a command prints on each member to its names.
+// query runs a command on every member, and appends the words of its output to names[rank].
 func (m Members) query(command string, names [][]string) error {
 	errs := make([]error, len(names))
 	var asking sync.WaitGroup

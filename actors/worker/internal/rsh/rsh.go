@@ -59,7 +59,8 @@ func ExitCode(state *os.ProcessState) int {
 	return state.ExitCode()
 }
 
-// withAddress replaces this host's name in words of the form NAME:PORT. The other hosts may not know it.
+// withAddress replaces this host's name with address in words of the form NAME:PORT, because the other hosts may be
+// unable to resolve the name.
 func withAddress(words []string, address string) []string {
 	name, err := os.Hostname()
 	if err != nil || address == "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// gpuVariables list the GPUs that a process may use.
+// gpuVariables holds the names of the environment variables that list the GPUs that a process may use.
 var gpuVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "ENTROPY_GPU_UUIDS", "SLURM_STEP_GPUS"}
 
 // namesGPUs reports whether a step's options specify its number of GPUs.
@@ -27,8 +27,8 @@ func namesGPUs(o slurm.Options) bool {
 func (l *layout) planGPUs(o slurm.Options, available int) (err error) {
 	l.noGPUs = namesGPUs(o) && l.GPUs == 0
 	tasks, implied := l.TasksOn(0), ""
-	perTask, _ := slurm.Options{"gpus-per-task": os.Getenv("SLURM_GPUS_PER_TASK")}.Shape() // it may be unset
-	perGPU, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS_PER_GPU"))                           // it may be unset
+	perTask, _ := slurm.Options{"gpus-per-task": os.Getenv("SLURM_GPUS_PER_TASK")}.Shape() // the variable may be unset
+	perGPU, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS_PER_GPU"))                           // the variable may be unset
 	switch {
 	case l.GPUs > 0 || l.noGPUs:
 	case perTask.GPUs > 0 && perTask.GPUs*tasks <= available:
@@ -38,7 +38,7 @@ func (l *layout) planGPUs(o slurm.Options, available int) (err error) {
 	}
 	switch {
 	case o.Has("gpus-per-task") && l.GPUs > 0:
-		own, _ := slurm.Options{"gpus-per-task": o["gpus-per-task"]}.Shape() // the step's shape is valid
+		own, _ := slurm.Options{"gpus-per-task": o["gpus-per-task"]}.Shape() // the options were already validated
 		implied = "per_task:" + strconv.Itoa(max(own.GPUs, 1))
 	case o.Has("ntasks-per-gpu"):
 		implied = "single:" + o["ntasks-per-gpu"]
@@ -51,7 +51,7 @@ func (l *layout) planGPUs(o slurm.Options, available int) (err error) {
 	return err
 }
 
-// bindGPUs gives a task its part of the step's GPUs. A step that holds none uses all of the job's.
+// bindGPUs gives a task its part of the step's GPUs. A step that has reserved no GPUs uses all of the job's GPUs.
 func (j *Job) bindGPUs(t *task, l *layout, held []int, local int) (err error) {
 	if t.NoGPUs = l.noGPUs; t.NoGPUs {
 		delete(t.Env, "SLURM_GPUS_ON_NODE")
@@ -69,7 +69,7 @@ func (j *Job) bindGPUs(t *task, l *layout, held []int, local int) (err error) {
 	return err
 }
 
-// firstGPUs returns the positions from 0 to n-1.
+// firstGPUs returns the GPU positions 0 to n-1.
 func firstGPUs(n int) []int {
 	gpus := make([]int, n)
 	for i := range gpus {
@@ -78,8 +78,8 @@ func firstGPUs(n int) []int {
 	return gpus
 }
 
-// showGPUs sets the variables that name a task's GPUs. They come from the worker and not from the
-// script, whose values may name the GPUs of another job.
+// showGPUs sets the environment variables that select a task's GPUs. It derives them from the worker's values, because
+// the script's values may refer to another job's GPUs.
 func (j *Job) showGPUs(t *task) {
 	maps.Copy(t.Env, envMap(j.Devices))
 	if all := t.Env["SLURM_JOB_GPUS"]; all != "" {
@@ -90,7 +90,7 @@ func (j *Job) showGPUs(t *task) {
 	}
 	for _, name := range gpuVariables {
 		all := strings.Split(t.Env[name], ",")
-		if t.Env[name] == "" || len(t.GPUs) > 0 && slices.Max(t.GPUs) >= len(all) { // it is for another vendor
+		if t.Env[name] == "" || len(t.GPUs) > 0 && slices.Max(t.GPUs) >= len(all) { // the variable is for another GPU vendor
 			continue
 		}
 		own := make([]string, len(t.GPUs))
@@ -100,7 +100,7 @@ func (j *Job) showGPUs(t *task) {
 			}
 		}
 		if t.Env[name] = strings.Join(own, ","); t.NoGPUs && name == "ZE_AFFINITY_MASK" {
-			t.Env[name] = "999" // an empty mask means all
+			t.Env[name] = "999" // an empty mask would select all GPUs
 		}
 	}
 }

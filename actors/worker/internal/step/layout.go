@@ -45,7 +45,7 @@ func (j *Job) layout(o slurm.Options) (l layout, err error) {
 	if !o.Has("ntasks-per-node") || tasks == 0 {
 		full["nodes"] = strconv.Itoa(nodes)
 	}
-	if all, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS")); tasks == 0 && !o.Has("ntasks-per-node") && all > 0 { // it may be unset
+	if all, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS")); tasks == 0 && !o.Has("ntasks-per-node") && all > 0 { // the variable may be unset
 		full["ntasks"] = strconv.Itoa(min(all, (all+len(j.Nodes)-1)/len(j.Nodes)*nodes))
 	}
 	node := j.Nodes[l.eligible[0]]
@@ -59,7 +59,7 @@ func (j *Job) layout(o slurm.Options) (l layout, err error) {
 		return l, err
 	}
 	l.cpusPerTask = max(perTask, 1)
-	if own, _ := strconv.Atoi(os.Getenv("SLURM_CPUS_PER_TASK")); perTask == 0 && own > 0 && own*l.TasksOn(0) <= node.CPUs { // it may be unset
+	if own, _ := strconv.Atoi(os.Getenv("SLURM_CPUS_PER_TASK")); perTask == 0 && own > 0 && own*l.TasksOn(0) <= node.CPUs { // the variable may be unset
 		l.cpusPerTask = own
 	}
 	if err := l.planGPUs(o, node.GPUs); err != nil {
@@ -131,7 +131,8 @@ func (s slots) lock(command int, kind int16, start, length int64) error {
 	}
 }
 
-// take locks up to n of the total bytes of a range. It returns their positions, and whether it got all n.
+// take reserves up to n CPUs or GPUs by locking one byte for each in the range with the given index. The range is total
+// bytes long. It returns the locked positions, and whether it got all n.
 func (s slots) take(index, n, total int) (taken []int, ok bool) {
 	first := int64(index+1) * slotRange
 	for i := 0; i < total && len(taken) < n; i++ {
@@ -160,7 +161,7 @@ func (s slots) try(j *Job, l *layout) (shares []share, err error) {
 	return nil, s.lock(unix.F_SETLK, unix.F_UNLCK, slotRange, 0)
 }
 
-// allocate waits until other steps leave enough of the job's CPUs and GPUs, and takes them.
+// allocate waits until enough of the job's CPUs and GPUs are free of other steps, and reserves them.
 func (s slots) allocate(j *Job, l *layout) (shares []share, err error) {
 	if l.shared {
 		gpus := firstGPUs(l.GPUs)

@@ -13,7 +13,7 @@ const (
 	mpiBytes = 1 << 20 // how many bytes of a file are examined; a program names its libraries near its start
 )
 
-// mpiSigns occur in programs and Python scripts that use MPI.
+// mpiSigns lists strings that occur in programs and Python scripts that use MPI.
 var mpiSigns = []string{"\x00MPI_Init", "\x00mpi_init_", "libmpi.", "libmpich.", "_mpi.so", "import mpi4py", "from mpi4py", "-m mpi4py"}
 
 // warnOfMPI warns if a task seems to run an MPI program, directly or through a command such as env
@@ -26,7 +26,7 @@ func warnOfMPI(t *task) {
 	}
 }
 
-// usesMPI reports whether a word names a program or a Python script that uses MPI.
+// usesMPI reports whether a command-line word refers to a program or a Python script that uses MPI.
 func (t *task) usesMPI(word string) bool {
 	if found, err := t.lookPath(word); err == nil {
 		word = found
@@ -40,7 +40,7 @@ func (t *task) usesMPI(word string) bool {
 		return false
 	}
 	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, mpiBytes)) // the task reports a file that it cannot read
+	head, _ := io.ReadAll(io.LimitReader(f, mpiBytes)) // if the file is unreadable, the task itself reports that
 	return hasMPISign(head)
 }
 

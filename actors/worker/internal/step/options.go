@@ -73,7 +73,7 @@ func warnOfOptions(o slurm.Options, command []string) {
 	}
 }
 
-// limits are the times after which srun ends its tasks. 0 means never.
+// limits holds the timeouts after which srun stops its tasks. A value of 0 disables a timeout.
 type limits struct {
 	step time.Duration // measured from the start of the tasks
 	wait time.Duration // measured from the exit of the first task

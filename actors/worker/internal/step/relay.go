@@ -44,7 +44,7 @@ func (j *Job) relay(rank int, connected onWrite) {
 		code, err := guest.Run(j.Pass, rank, guest.Command{Shell: script, Auxiliary: true, Stdin: strings.NewReader(""), Stdout: connected, Stderr: io.Discard})
 		return err == nil && code == 0
 	}
-	if run(relayListen) && j.markRequeue() == nil { // scontrol reports a failure
+	if run(relayListen) && j.markRequeue() == nil { // on failure, scontrol gets no confirmation and reports that
 		run(relayConfirm)
 	}
 }
@@ -64,7 +64,7 @@ func (j *Job) callRelay() error {
 		if time.Now().After(deadline) {
 			return errors.New("the job's first node has not confirmed the requeue; call scontrol requeue in the script, or in a task of a running srun")
 		}
-		if f, err := os.OpenFile(j.Dir+"/relay", os.O_WRONLY|syscall.O_NONBLOCK, 0); err == nil { // it fails until the shell listens
+		if f, err := os.OpenFile(j.Dir+"/relay", os.O_WRONLY|syscall.O_NONBLOCK, 0); err == nil { // fails until the relay shell opens the FIFO
 			f.Close()
 		}
 	}

@@ -29,7 +29,7 @@ const (
 	exitNoShell = 255
 )
 
-// isLocal reports whether each node has its own value of a variable.
+// isLocal reports whether the named environment variable has a separate value on each node.
 func (j *Job) isLocal(name string) bool {
 	return strings.HasPrefix(name, "ENTROPY_") || slices.Contains(gpuVariables, name) || name == "HOME" && j.Copy ||
 		slices.Contains([]string{"TMPDIR", "GLOO_SOCKET_IFNAME", "SLURM_JOB_GPUS", "SLURM_CPUS_ON_NODE"}, name)
@@ -54,7 +54,7 @@ func digest(name, value string) []byte {
 
 // pack prepares a task for another node. It leaves out the variables that this node's worker has set.
 func (j *Job) pack(t *task) {
-	unchanged, err := os.ReadFile(j.Dir + "/local") // a supervisor of an earlier release writes none
+	unchanged, err := os.ReadFile(j.Dir + "/local") // an older supervisor does not write this file
 	own := envMap(j.Devices)
 	maps.DeleteFunc(t.Env, func(name, value string) bool {
 		_, granted := own[name]
@@ -71,7 +71,7 @@ func (j *Job) pack(t *task) {
 	t.Temp = filepath.Dir(j.Dir)
 }
 
-// unpack adapts a task from another node to this one.
+// unpack adapts the paths and settings of a task received from another node, so that it can run on this one.
 func (j *Job) unpack(t *task) {
 	temp := filepath.Dir(j.Dir)
 	if t.Temp != "" { // under Slurm, $TMPDIR has the same path on all nodes
@@ -85,7 +85,7 @@ func (j *Job) unpack(t *task) {
 		t.Dir = here(t.Dir)
 	}
 	if !filepath.IsAbs(t.Dir) {
-		if t.Dir = filepath.Join(j.Workdir, t.Dir); j.Copy { // the script may have made it in the first node's copy
+		if t.Dir = filepath.Join(j.Workdir, t.Dir); j.Copy { // the directory may exist only in the first node's copy
 			_ = os.MkdirAll(t.Dir, 0o777) // Chdir reports a failure later
 		}
 	}

@@ -63,7 +63,7 @@ func (j *Job) showHostnames(list string) error {
 	return nil
 }
 
-// rankOf returns the rank of the node with a name or an address, or -1.
+// rankOf returns the rank of the node with the given name or address, or -1.
 func (j *Job) rankOf(host string) int {
 	return slices.IndexFunc(j.Nodes, func(n Node) bool { return n.Name == host || n.Address == host })
 }

@@ -30,7 +30,7 @@ func becomeScript(argv []string) (int, error) {
 	return 126, fmt.Errorf("execute the script: %w", err)
 }
 
-// applySettings takes the umask and the stack limit out of env, and sets them.
+// applySettings removes the umask and stack limit variables from env, and applies them to this process.
 func applySettings(env map[string]string) {
 	if err := propagate.Apply(env); err != nil {
 		warnf("%s: %v", env["SLURMD_NODENAME"], err)

@@ -146,7 +146,7 @@ func (j *Job) stepVariables(o slurm.Options, l *layout, shares []share) (map[str
 	return env, nil
 }
 
-// end is how a task ended.
+// end describes how a task exited.
 type end struct {
 	task *task
 	code int
@@ -213,7 +213,7 @@ func (j *Job) supervise(o slurm.Options, tasks []*task, limit limits, signals <-
 			stop()
 		case <-stragglers:
 			fmt.Fprintf(os.Stderr, "srun: error: the first task exited %v ago, so --wait ends the others\n", limit.wait)
-			highest = max(highest, 1) // they may exit with 0 at SIGTERM
+			highest = max(highest, 1) // fail the step even if the tasks exit with 0 on SIGTERM
 			stop()
 		case <-kill:
 			send(syscall.SIGKILL)
@@ -232,7 +232,7 @@ func (j *Job) supervise(o slurm.Options, tasks []*task, limit limits, signals <-
 	return highest
 }
 
-// report prints a task's failure in Slurm's words.
+// report prints a task's failure with the same wording as Slurm.
 func (j *Job) report(e end) {
 	how := fmt.Sprintf("Exited with exit code %d", e.code)
 	if e.err != nil {

@@ -1,5 +1,5 @@
-// Package step implements srun, and the part of scontrol that needs no control plane, inside a
-// batch job. The worker's own program acts as them when a job calls it by their names.
+// Package step implements srun, and the part of scontrol that needs no control plane, inside a batch job. The worker's
+// own program acts as srun or scontrol when a job invokes it under that name.
 //
 // The supervisor gives each batch job a directory, which ENTROPY_BATCH names:
 //
@@ -25,14 +25,14 @@ import (
 	"syscall"
 )
 
-// EnvDir is the environment variable that names the job's directory.
+// EnvDir is the environment variable that holds the path of the batch job's directory; see the package documentation.
 const EnvDir = "ENTROPY_BATCH"
 
 // Job describes the batch job that srun or scontrol runs in.
 type Job struct {
 	Dir       string `json:"-"`
 	Nodes     []Node `json:"nodes"`          // by rank
-	Rank      int    `json:"rank"`           // of this node
+	Rank      int    `json:"rank"`           // rank of this node
 	Pass      string `json:"pass,omitempty"` // the credentials file with which the first node connects to the others
 	Workdir   string `json:"workdir"`
 	Copy      bool   `json:"copy,omitempty"` // Workdir is a copy of the submitter's directory
@@ -73,7 +73,7 @@ func (j *Job) Create(program string) error {
 	return os.WriteFile(j.Dir+"/job.json", text, 0o600)
 }
 
-// Bin returns the directory that the job needs in its PATH.
+// Bin returns the directory with the links for commands such as srun. It must be in the job's PATH.
 func (j *Job) Bin() string { return j.Dir + "/bin" }
 
 // IsStep reports whether a process of the job is a running srun.
@@ -82,7 +82,7 @@ func (j *Job) IsStep(pid int) bool { return j.has("steps/" + strconv.Itoa(pid)) 
 // WantsRequeue reports whether the job has called scontrol requeue.
 func (j *Job) WantsRequeue() bool { return j.has("requeue") }
 
-// MarkEnding tells srun that its tasks get SIGTERM from the supervisor.
+// MarkEnding records that the supervisor is about to send SIGTERM to all tasks, so that srun does not send it a second time.
 func (j *Job) MarkEnding() error { return os.Mkdir(j.Dir+"/ending", 0o700) }
 
 func (j *Job) has(name string) bool {

@@ -19,7 +19,7 @@ type streams struct {
 	job     *Job
 	options slurm.Options
 	files   map[string]*os.File // open output files, by name
-	others  []*os.File          // to be closed
+	others  []*os.File          // other files that must be closed
 	readers []*os.File          // the pipes to the tasks that share srun's input
 	mu      sync.Mutex          // held while a task's lines are written
 }
@@ -85,7 +85,7 @@ func (s *streams) connect(t *task, tasks int) (err error) {
 	}
 	lines := [2]*lineWriter{{to: out, label: label, mu: &s.mu}, {to: bad, label: label, mu: &s.mu}}
 	if bad == out {
-		lines[1] = lines[0] // one pipe keeps the order
+		lines[1] = lines[0] // sharing one pipe keeps stdout and stderr in order
 	}
 	t.stdout, t.stderr = lines[0], lines[1]
 	t.done = func() {
@@ -100,7 +100,8 @@ func (t *task) fileName(pattern string) string {
 	return t.abs(slurm.FileName(pattern, func(name string) string { return t.Env[name] }))
 }
 
-// output opens the file of an --output or --error option. A number selects the task whose output is shown.
+// output opens the file of an --output or --error option. If pattern is a number, it instead selects the task whose
+// output is shown.
 func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*os.File, error) {
 	only, err := strconv.Atoi(pattern)
 	isTask := err == nil && only >= 0 && only < tasks
@@ -133,7 +134,8 @@ func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*o
 	return f, err
 }
 
-// keepOldOutput renames a file that has the job's number and is older than the job's first start.
+// keepOldOutput renames an existing output file so that it is not overwritten, if it is named after the job's number
+// but predates the job's first start.
 func (j *Job) keepOldOutput(pattern, name string) error {
 	info, err := os.Lstat(name)
 	if err != nil || os.Getenv("SLURM_RESTART_COUNT") != "" || !slurm.NamesOneJob(pattern, os.Getenv("SLURM_ARRAY_TASK_ID") != "") {
@@ -154,7 +156,8 @@ func (j *Job) keepOldOutput(pattern, name string) error {
 	return err
 }
 
-// input returns a task's standard input: srun's own, which several tasks get a copy of, or a file.
+// input returns a task's standard input, which is either a file or srun's own input. If several tasks read srun's
+// input, each gets a copy.
 func (s *streams) input(t *task, tasks int) (*os.File, error) {
 	pattern := s.options["input"]
 	only, notNumber := strconv.Atoi(pattern)
@@ -186,7 +189,7 @@ func (s *streams) broadcast() {
 			var n int
 			n, err = os.Stdin.Read(buf)
 			for _, w := range s.readers {
-				_, _ = w.Write(buf[:n]) // a task that has ended reads no more
+				_, _ = w.Write(buf[:n]) // fails if the task has exited
 			}
 		}
 		for _, w := range s.readers {

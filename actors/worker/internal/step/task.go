@@ -43,7 +43,7 @@ const (
 	outputWait = 2 * time.Second
 )
 
-// start starts a task, and sends its exit status to ends when it exits.
+// start starts a task, and sends its exit status on the channel ends when it exits.
 func (j *Job) start(t *task, ends chan<- end) {
 	finish := func(code int, err error) {
 		t.done()
@@ -76,14 +76,14 @@ func (j *Job) start(t *task, ends chan<- end) {
 	}()
 }
 
-// launch starts a task in its own process group. One that reads srun's terminal has to stay in the foreground group.
+// launch starts a task in its own process group. However, a task that reads srun's terminal has to stay in the foreground group.
 func (t *task) launch(cmd *exec.Cmd) (wait func(), err error) {
 	_, interactive := terminal.Is(os.Stdin)
 	if t.terminal = interactive && t.stdin == os.Stdin; t.terminal {
 		if err := cmd.Start(); err != nil {
 			return nil, err
 		}
-		t.send = func(s syscall.Signal) { _ = cmd.Process.Signal(s) } // it may have ended
+		t.send = func(s syscall.Signal) { _ = cmd.Process.Signal(s) } // the process may have exited already
 		return func() { _ = cmd.Wait() }, nil                         // the caller reads ProcessState
 	}
 	cmd.SysProcAttr.Setsid = interactive // reading /dev/tty would stop a background group
@@ -99,13 +99,13 @@ func (t *task) launch(cmd *exec.Cmd) (wait func(), err error) {
 func (t *task) signal(s syscall.Signal, skip bool) {
 	switch {
 	case skip:
-	case t.terminal && (s == syscall.SIGINT || s == syscall.SIGQUIT): // the terminal has sent it
+	case t.terminal && (s == syscall.SIGINT || s == syscall.SIGQUIT): // the terminal already sent the signal
 	case t.send != nil:
 		t.send(s)
 	default:
 		select {
 		case t.signals <- s:
-		default: // it has ended
+		default: // the task has ended
 		}
 	}
 }

@@ -1,5 +1,4 @@
-// Box is the only program of the image that tests run: it does what its
-// arguments say, one after the other.
+// Box is the only program in the test image. It interprets its arguments as a sequence of commands.
 package main
 
 import (
@@ -20,7 +19,7 @@ func main() {
 	}
 }
 
-// step does the first of args and returns how many it took.
+// step runs the command in args[0], and returns the number of arguments that it consumed, including the command.
 func step(args []string) int {
 	switch args[0] {
 	case "env":
@@ -31,12 +30,12 @@ func step(args []string) int {
 		check(err)
 		fmt.Println(dir)
 		return 1
-	case "wait": // for a signal that ends it
+	case "wait": // block until a signal kills the process
 		<-time.After(time.Hour)
-	case "deaf": // to TERM
+	case "deaf": // ignore SIGTERM
 		signal.Ignore(syscall.SIGTERM)
 		return 1
-	case "polite": // on TERM it says so and ends
+	case "polite": // on SIGTERM, print "polite" and exit with code 4
 		term := make(chan os.Signal, 1)
 		signal.Notify(term, syscall.SIGTERM)
 		go func() {
@@ -65,7 +64,7 @@ func step(args []string) int {
 		code, err := strconv.Atoi(args[1])
 		check(err)
 		os.Exit(code)
-	case "write": // FILE TEXT, at once
+	case "write": // write FILE TEXT replaces the file atomically
 		path := os.ExpandEnv(args[1])
 		tmp := filepath.Join(filepath.Dir(path), ".tmp")
 		check(os.WriteFile(tmp, []byte(args[2]+"\n"), 0o600))
