@@ -8,8 +8,8 @@ import (
 )
 
 // Ended yields each of the given jobs once, as it ends. It waits for all of them with one call at a time, and retries
-// through a restart of the control plane. An error is yielded once and ends the sequence. An actor gets its
-// descendants in the same order in every attempt.
+// through a restart of the control plane. An error is yielded once and ends the sequence. If the caller is an actor,
+// its descendants are yielded in the same order in every attempt.
 func Ended(ctx context.Context, s Service, ids ...JobID) iter.Seq2[*Job, error] {
 	return func(yield func(*Job, error) bool) {
 		w := &endWatch{service: s, open: make(map[JobID]bool, len(ids)), query: EndQuery{IDs: slices.Compact(slices.Sorted(slices.Values(ids)))}}

@@ -13,8 +13,8 @@ type SendOption func(*Outgoing)
 // WithKey sets a message's idempotency key, which also deduplicates across the sender's attempts; see [Outgoing].
 func WithKey(key string) SendOption { return func(m *Outgoing) { m.Key = key } }
 
-// actors returns the service behind the handle. A nil handle stands for the missing parent of a
-// job, or the missing sender of a message.
+// actors returns the handle's service as an [ActorService]. It returns an error for a nil handle, which stands for the
+// missing parent of a job or the missing sender of a message.
 func (h *Handle) actors() (ActorService, error) {
 	if h == nil {
 		return nil, Errorf(CodeInvalid, "there is no such job: the parent or the sender is not an actor")

@@ -29,8 +29,8 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 // command. The remaining jobs have no known owner, so the brakes of every user in their tenant apply to them.
 const maxModels = 1000
 
-// EachQueued implements actors.Journal. Only the few jobs that some worker may
-// not run, and retries, are read whole.
+// EachQueued implements actors.Journal. It loads the full record only for retried jobs and for the few jobs that
+// exclude some worker.
 func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
 	traits, err := p.QueuedTraits(ctx)
 	if err != nil {
@@ -48,7 +48,7 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 		if j.Spec.Name = t.Name; t.Array != "" && j.Spec.Array == nil {
 			j.Spec.Array = &entropy.ArrayMember{Of: t.Array}
 		}
-		if !t.AllowsRetry { // also if its traits are missing, which keeps it off workers on probation
+		if !t.AllowsRetry { // also true if the job's traits were not loaded, which keeps it off workers on probation
 			j.Spec.Retry.MaxAttempts = 1
 		}
 		of := cmp.Or(t.Array, q.ID)

@@ -137,7 +137,7 @@ func mapPage(path string) ([]byte, error) {
 	return syscall.Mmap(int(f.Fd()), 0, 4096, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
 }
 
-// lab is a control plane and workers as processes on loopback.
+// lab is a test cluster: a control plane and workers that run as separate processes on loopback.
 type lab struct {
 	t      *testing.T
 	dir    string
@@ -238,7 +238,7 @@ func (w *labWorker) killAll() {
 	}
 }
 
-// freeze and thaw stop and continue the whole machine.
+// freeze suspends all of the worker's processes, and thaw resumes them.
 func (w *labWorker) freeze() {
 	w.agent.Signal(syscall.SIGSTOP)
 	w.signal(syscall.SIGSTOP, "all")
@@ -301,7 +301,7 @@ func (l *lab) untilState(c *entropy.Client, id entropy.JobID, s entropy.State) *
 	return l.until(c, id, string(s), func(j *entropy.Job) bool { return j.State == s })
 }
 
-// byTier is testenv.Count for durations.
+// byTier chooses a duration by test tier, as testenv.Count does for counts.
 func byTier(quick, full time.Duration) time.Duration {
 	return time.Duration(testenv.Count(uint64(quick), uint64(full)))
 }

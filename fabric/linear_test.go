@@ -162,7 +162,7 @@ func (h *hosts) clientOn(host string) *entropy.Client {
 	}
 	c, err := entropy.NewClient(entropy.ClientConfig{Server: "https://10.77.0.1:7600", Token: strings.TrimSpace(string(token)),
 		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.all[host].Dial, DisableKeepAlives: true,
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // the test owns both ends
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // safe, because the test runs both client and server
 	if err != nil {
 		h.t.Fatal(err)
 	}

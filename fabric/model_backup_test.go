@@ -15,7 +15,7 @@ import (
 // modelBackup is a backup that reported success.
 type modelBackup struct {
 	jobs    modelJobs // the jobs that the backup must contain
-	flipped bool      // a byte in the location was flipped after it was made
+	flipped bool      // a byte in the backup location was corrupted after this backup was made
 }
 
 // startBackups starts a backup for each context. The returned function waits for them, and records those that reported success.
@@ -72,7 +72,7 @@ func (m *model) stored(folder string) []string {
 	return files
 }
 
-// flipByte damages a piece or the list of files of some backup.
+// flipByte corrupts one byte in a random backup's data or in its list of files.
 func (m *model) flipByte() {
 	if len(m.backups) == 0 {
 		return

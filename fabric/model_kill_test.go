@@ -82,14 +82,14 @@ func (m *model) killPrune(age time.Duration) {
 	m.check(m.control, m.jobs)
 }
 
-// killBackup leaves a lock and partial files behind. If the backup was already listed, it must
-// restore like any other, and the next backup must succeed.
+// killBackup kills a backup in progress, which leaves a lock and partial files behind. If the backup was already
+// listed, it must restore like any other, and the next backup must succeed.
 func (m *model) killBackup() {
 	v := victim{Dir: m.dir, Place: m.place, After: 1 + m.rand.Int64N(4), Delay: oneOf(m, 0, time.Duration(m.rand.IntN(200))*time.Millisecond)}
 
 	earlier := strings.Join(m.stored("list"), " ")
 	m.kill(v)
-	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // it always reads the ledger and the journal
+	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // a backup always reads two pieces: the ledger and the journal
 		m.t.Fatal("the killed backup left no lock")
 	}
 	listed, err := backup.List(m.t.Context(), m.place)

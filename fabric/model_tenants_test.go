@@ -61,7 +61,8 @@ func otherTenant(tenant string) string {
 	return map[string]string{"red": "blue", "blue": "red"}[tenant]
 }
 
-// work uses a name for a job and an action, and creates or removes the schedule and the secret of that name.
+// work submits a job and requests an action under the given name, and creates or removes the schedule and the secret
+// of that name.
 func (m *tenantModel) work(user, name string) {
 	ctx, c, tenant := m.t.Context(), m.as[user], m.tokens[user].Tenant
 	m.t.Log(user, "of", tenant, "uses", name)

@@ -53,13 +53,13 @@ func TestModelOnSeaweedFS(t *testing.T) {
 	s3.MakeBucket()
 	m := newModel(t, *modelSeed, filepath.Join(t.TempDir(), "data"), "s3://"+seaweedtest.Bucket+"/entropy")
 	m.s3 = s3
-	for _, step := range []func(){m.submit, m.backUp, m.submit, m.killBackup, m.flipByte} { // each at least once
+	for _, step := range []func(){m.submit, m.backUp, m.submit, m.killBackup, m.flipByte} { // run each step at least once
 		step()
 	}
 	m.walk(*modelSteps/10, m.submit, m.submit, m.pin, m.setRule, m.prune, m.backUp, m.killBackup, m.flipByte)
 }
 
-// walk takes random steps.
+// walk runs n steps, each chosen at random from steps.
 func (m *model) walk(n int, steps ...func()) {
 	for range n {
 		oneOf(m, steps...)()
@@ -272,7 +272,7 @@ func (m *model) retryJob(id entropy.JobID) {
 	m.finish(j.ID, m.jobs[id].doomed)
 }
 
-// finish plays the worker until a job or an array has ended, and records it.
+// finish acts as the worker until a job or array has ended, and records the outcome in the model.
 func (m *model) finish(id entropy.JobID, doomed bool) {
 	ctx, s := m.t.Context(), m.control.Service()
 	fails := m.rand.IntN(8) // index of the failing member; it may be beyond the end of the array
@@ -468,7 +468,7 @@ func (m *model) prune() {
 	m.check(m.control, m.jobs)
 }
 
-// pruneEverything shows that nothing stays without a reason, even after a killed prune.
+// pruneEverything checks that a prune leaves no data that should have been removed, even after an earlier prune was killed.
 func (m *model) pruneEverything() {
 	m.changeRetention(func(r *entropy.Retention) { *r = entropy.Retention{} })
 	clear(m.pins)
@@ -485,7 +485,7 @@ func (m *model) pruneEverything() {
 	}
 }
 
-// check compares a control plane with the model, and drops what was rightly pruned from jobs.
+// check compares a control plane with the model, and deletes from the jobs map those that were legitimately pruned.
 func (m *model) check(c *fabric.Control, jobs modelJobs) {
 	m.t.Helper()
 	s, gone := c.Service(), make(map[entropy.JobID]bool)

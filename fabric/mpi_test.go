@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// compileSum compiles the example of MPI, or skips the test.
+// compileSum compiles the MPI example program, or skips the test.
 func (h *hosts) compileSum(compiler string) string {
 	h.t.Helper()
 	testenv.Program(h.t, compiler)

@@ -47,7 +47,7 @@ func shell(t *testing.T, dir, script string) string {
 	tool := needNATS(t)
 	cmd := exec.CommandContext(await.Context(t, time.Minute), "sh", "-euc", "nats() { '"+tool+"' \"$@\"; }\n"+script)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "XDG_CONFIG_HOME="+dir), t.Output()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the tool ends with the shell
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that the NATS CLI can be killed along with the shell
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.Output()
 	if err != nil {

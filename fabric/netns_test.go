@@ -27,7 +27,7 @@ type hosts struct {
 	all map[string]*testbed.Host
 }
 
-// newHosts returns a lab without hosts, or skips the test where it cannot have any.
+// newHosts returns a lab with no hosts yet. It skips the test if this machine cannot create isolated hosts.
 func newHosts(t *testing.T, env ...string) *hosts {
 	t.Helper()
 	testenv.Root(t, "create namespaces")
@@ -53,7 +53,7 @@ func (h *hosts) readdress(host, address string) {
 	h.all[host].Sh("ip addr flush dev eth0 && ip addr add %s/24 dev eth0", address)
 }
 
-// on starts a role of TestMain on a host.
+// on runs the test binary on a host, in one of the roles of TestMain.
 func (h *hosts) on(host, role string, env ...string) *testbed.Process {
 	h.t.Helper()
 	return h.all[host].Start(host, fmt.Sprintf("env %s %s=%s fabric.test", strings.Join(slices.Concat(h.env, env), " "), roleEnv, role))
@@ -85,7 +85,7 @@ func (h *hosts) client() *entropy.Client {
 	}
 	c, err := entropy.NewClient(entropy.ClientConfig{Server: "https://127.0.0.1:7600", Token: strings.TrimSpace(string(token)),
 		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.all["ctl"].Dial, DisableKeepAlives: true,
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // the test owns both ends
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // safe, because the test runs both client and server
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestSeveralHosts(t *testing.T) {
 	for i, name := range names[:3] {
 		h.host(name, fmt.Sprintf("br0 10.77.0.1%d/24", i))
 	}
-	h.host("w4", "br1 10.78.0.13/24", "br0 10.77.0.13/24") // its first address is of the wrong network
+	h.host("w4", "br1 10.78.0.13/24", "br0 10.77.0.13/24") // its first address is on the wrong network
 	h.control()
 	for _, name := range names {
 		h.workerOn(name)

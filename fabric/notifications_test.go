@@ -23,7 +23,7 @@ import (
 // hookPath is the secret part of the webhook's URL.
 const hookPath = "/services/T0/very-secret-path"
 
-// noticeLab is a control plane whose targets are one webhook: ops for everybody, lab for one tenant.
+// noticeLab is a control plane with two notification targets that share one webhook: "ops" for all tenants, and "lab" for one.
 type noticeLab struct {
 	*testing.T
 	cfg   fabric.ControlConfig

@@ -32,7 +32,7 @@ func newOverviewLab(t *testing.T) overviewLab {
 	return overviewLab{c, t}
 }
 
-// as returns the context of a user whose tenant has their name.
+// as returns a context for calls by the given user, whose tenant has the same name as the user.
 func (l overviewLab) as(user string) context.Context {
 	return entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: user, Tenant: user})
 }

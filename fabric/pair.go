@@ -29,12 +29,12 @@ import (
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// pairStartGrace is how long half of a pair must run without serving before it counts as started.
+// pairStartGrace is how long a control plane of a pair must run without serving before it counts as started.
 const pairStartGrace = 3 * time.Second
 
-// RunControl runs the control plane of a data directory until ctx ends. If the directory is
-// half of a synchronous pair (see [JoinPair]), it serves and follows its partner in turn, as
-// its role demands. Opened, which may be nil, is called each time it starts to serve.
+// RunControl runs the control plane of a data directory until ctx ends. If the directory is half of a synchronous pair
+// (see [JoinPair]), the control plane either serves or replicates from its partner, depending on its current role. The
+// function opened, which may be nil, is called each time it starts to serve.
 func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) error {
 	cfg = cfg.withDefaults()
 	h := &pairHost{cfg: cfg, opened: opened}
@@ -68,7 +68,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	ctx, stop := stopAfter(ctx, h.announceStop)
 	defer stop(nil)
 	go h.handlePromoteRequests(ctx)
-	if paired { // it may follow or wait for its partner, and never serve
+	if paired { // a paired control plane may be a standby or wait for its partner, and so never serve
 		defer time.AfterFunc(pairStartGrace, func() { systemd.Ready(ctx) }).Stop()
 	}
 	return h.mentionStandby(h.plane.Run(ctx))
@@ -128,7 +128,7 @@ type pairHost struct {
 	dir     *persistence.Dir
 	plane   *plane.Plane
 	journal atomic.Pointer[journal.Journal] // set while the control plane is serving
-	system  atomic.Pointer[actors.System]   // likewise
+	system  atomic.Pointer[actors.System]   // set while the control plane is serving
 	api     net.Listener                    // for the control plane that is being opened
 }
 
@@ -216,7 +216,7 @@ func (h *pairHost) Demote(ctx context.Context, r plane.Record) error {
 		return nil
 	}
 	var position string
-	if history, err := h.cfg.replica().History(ctx); err == nil || r.N > 0 { // otherwise it has yet to get its first copy
+	if history, err := h.cfg.replica().History(ctx); err == nil || r.N > 0 { // otherwise nothing has been replicated here yet
 		position = replica.Position(history).String()
 	}
 	// Requests in the embedded bus must not run when this plane serves again, perhaps months later.
@@ -257,7 +257,7 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 	if pos, err = promote(ctx, path); err != nil || r.Role != failover.Left {
 		return pos, cmp.Or(err, note.Remove(dir, SupersededFile))
 	}
-	// The partner may have taken the next generation, and may have run jobs in it.
+	// The partner may already have started the next generation, and may have run jobs in it.
 	scheme := map[bool]string{false: "http", true: "https"}[r.Secure]
 	if err := note.Write(dir, followedFile, followed{Server: fmt.Sprintf("%s://%s", scheme, r.Address)}); err != nil {
 		return pos, err

@@ -89,8 +89,8 @@ func TestPairing(t *testing.T) {
 type middle struct {
 	URL  string
 	mu   sync.Mutex
-	said bytes.Buffer // what the worker sent
-	lie  bool         // say that the pairing was confirmed
+	said bytes.Buffer // everything that the worker sent
+	lie  bool         // falsely tell the worker that the pairing was confirmed
 }
 
 func inTheMiddle(t *testing.T, c *fabric.Control) *middle {

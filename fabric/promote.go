@@ -27,14 +27,14 @@ const (
 	tookOverFile = "standby.took-over" // the directory now belongs to a control plane
 )
 
-// followed names the control plane that a standby has followed.
+// followed identifies the control plane from which a standby has been replicating.
 type followed struct {
 	Server  string `json:"server"`
 	Cluster string `json:"cluster,omitempty"`
 }
 
 const (
-	promoteTimeout = time.Minute // for a running standby to take over
+	promoteTimeout = time.Minute // how long to wait for a running standby to take over
 	fenceInterval  = time.Second
 )
 

@@ -83,7 +83,7 @@ func TestPyTorchThroughCuts(t *testing.T) {
 
 	cuts := trainingCuts(l)
 	for i := range 20 {
-		// One checkpoint may be old, and one may have waited on disk. A third shows that the job runs.
+		// Wait for three checkpoints: one may be old and one may have been spooled, so only the third shows that the job is running.
 		var last entropy.Checkpoint
 		var j *entropy.Job
 		for seen := 0; seen < 3; seen++ {

@@ -36,7 +36,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 	}
 	const restoreInstead = "nothing was replaced; restore a backup: entropy restore LOCATION --data DIR"
 	if r, err = journal.Repair(ctx, path, repaired); err != nil {
-		if e := entropy.AsError(err); strings.Contains(e.Hint, "entropy repair") { // do not advise what has just failed
+		if e := entropy.AsError(err); strings.Contains(e.Hint, "entropy repair") { // do not suggest the repair that has just failed
 			err = entropy.Errorf(e.Code, "%s", e.Message).WithHint(restoreInstead)
 		}
 		return r, "", errors.Join(err, removeDatabase(repaired))
@@ -50,7 +50,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 			WithHint(restoreInstead)
 	}
 	// A partial restore may have been unable to list the --no-retry jobs.
-	if r.Damage != "" || partlyRestored(dir) { // promote before the rename, so that a crash cannot leave it in place unpromoted
+	if r.Damage != "" || partlyRestored(dir) { // promote before the rename, so that a crash cannot install an unpromoted journal
 		if _, err := noteTakeover(ctx, dir, repaired); err != nil {
 			return r, "", err
 		}

@@ -38,13 +38,14 @@ type Restoration struct {
 	Tokens []entropy.TokenInfo `json:"valid_tokens,omitempty"`
 	// Held lists the --no-retry jobs that the control plane will hold; see [HeldByTakeover].
 	Held []entropy.JobID `json:"held,omitempty"`
-	// Started has the --no-retry jobs that were running. Each fails as lost unless its worker still has it.
+	// Started lists the --no-retry jobs that were running at the time of the backup. Each fails as lost unless its worker
+	// still has it.
 	Started []entropy.JobID `json:"started,omitempty"`
 	// OlderFormat is true if an earlier release wrote the journal, and can still start on it.
 	OlderFormat bool `json:"older_format,omitempty"`
 }
 
-// Restore is [RestoreWith] for a location, the name of a backup and a directory.
+// Restore calls [RestoreWith] to restore the named backup from the location place into dir.
 func Restore(ctx context.Context, place, name, dir string) (info backup.Info, pos entropy.Position, err error) {
 	r, err := RestoreWith(ctx, RestoreConfig{Location: backup.Location{Place: place}, Name: name, Dir: dir})
 	return r.Info, r.Start, err
@@ -100,7 +101,7 @@ func Drill(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	r.Restored, err = backup.RestoreWith(ctx, conf.files(scratch, r.verify))
-	if r.Usable && len(r.Damaged) > 0 { // the restore's advice is about a directory that will be gone
+	if r.Usable && len(r.Damaged) > 0 { // the restore's hint refers to the scratch directory, which will be removed
 		err = entropy.Errorf(entropy.CodeConflict, "backup %s is damaged: %d of its files could not be restored intact", r.Name, len(r.Damaged)).
 			WithHint("take a new backup with entropy backup, and repeat the drill")
 	}
@@ -185,7 +186,7 @@ func partlyRestored(dir string) bool {
 	return err == nil
 }
 
-// restoreAlarms reports a partial restore, and workers whose credentials a takeover has lost.
+// restoreAlarms reports a partial restore, and workers whose credentials were lost in a takeover.
 func (c *Control) restoreAlarms() (all []entropy.Alarm) {
 	if partlyRestored(c.cfg.DataDir) {
 		all = append(all, entropy.Alarm{Kind: alarms.PartlyRestored, Text: "the data directory was restored from a damaged backup",

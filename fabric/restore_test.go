@@ -150,8 +150,8 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 	}
 }
 
-// proves P-4: a directory that a restore has replaced cannot rotate its successor's backups
-// away, and each restore of the first backup can be backed up, also in an old format.
+// proves P-4: a data directory that was replaced by a restore cannot make backups that would rotate out those of its
+// successor. Each directory restored from the first backup can itself be backed up, even in an old format.
 func TestStaleDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	ctx, unpacked := t.Context(), t.TempDir()
@@ -178,7 +178,7 @@ func TestStaleDirectoryIsRefused(t *testing.T) {
 		if r, err := fabric.Backup(ctx, old, from.Place, 1, "test", nil); err == nil || !strings.Contains(err.Error(), "out of date") || r.Removed > 0 {
 			t.Fatalf("the stale directory: %+v, %v", r, err)
 		}
-		backUp(t, old) // as advised
+		backUp(t, old) // a backup to a new location works, as the error advises
 		old = dir
 	}
 }
@@ -208,8 +208,8 @@ func TestRestoreOfRunningNoRetryJob(t *testing.T) {
 	}
 }
 
-// proves P-4 (upgrades): a worker of 9d1e97c gets only jobs whose files it supports, also after a
-// restart of the control plane, and the others say why they wait.
+// proves P-4 (upgrades): a worker of the release at commit 9d1e97c gets only jobs whose files it supports, also after
+// a restart of the control plane, and the other jobs report why they wait.
 func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 	t.Parallel()
 	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()

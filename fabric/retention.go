@@ -21,5 +21,5 @@ func (c *Control) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pr
 	return c.retention.Prune(ctx, r)
 }
 
-// Pruned returns what the last prune removed, or that one is running.
+// Pruned returns the report of the last prune, or a report that says a prune is in progress.
 func (c *Control) Pruned() entropy.PruneReport { return c.retention.Pruned() }

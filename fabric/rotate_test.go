@@ -30,7 +30,7 @@ func follow(t *testing.T, c *fabric.Control, token string) <-chan time.Time {
 	closed := make(chan time.Time, 1)
 	go func() {
 		defer resp.Body.Close()
-		io.Copy(io.Discard, resp.Body) // however it ends
+		io.Copy(io.Discard, resp.Body) // only the time at which the stream ends matters, not the error
 		closed <- time.Now()
 	}()
 	return closed

@@ -145,7 +145,7 @@ func TestAgentKilled(t *testing.T) {
 		})
 	}
 	w.agent.Kill()
-	l.open("during", 1) // ends while no agent is there
+	l.open("during", 1) // the job ends while no agent is running
 	eventually(t, 10*time.Second, func() bool { return len(w.pids("jobs")) <= 2 }, func() string { return "the job did not end" })
 	w.startAgent()
 	if j := l.untilState(c, during, entropy.Succeeded); j.Attempt != 1 {

@@ -18,7 +18,7 @@ func (c *Control) openVault(ctx context.Context, sealer *identity.Sealer) (err e
 	return err
 }
 
-// inProcessWorkers is the worker protocol for a worker in this process.
+// inProcessWorkers implements the worker protocol for a worker in this process.
 type inProcessWorkers struct {
 	*actors.System
 	entropy.SecretWorkerService

@@ -42,7 +42,7 @@ func (w wanted) below(t *testing.T, dir string) {
 				}
 			}
 		}
-		return nil // files come and go
+		return nil // files may be deleted during the walk
 	})
 	if files < 20 {
 		t.Errorf("only %d files were looked through", files)

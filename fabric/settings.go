@@ -30,7 +30,7 @@ import (
 func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 	secure, _ := c.servesTLS() // the error is reported at startup
 	c.Executors.Jobs = nil
-	host, _, _ := net.SplitHostPort(c.Listen) // likewise
+	host, _, _ := net.SplitHostPort(c.Listen) // this error is also reported at startup
 	clickHouse := c.Ledger.ClickHouse
 	values := map[string]any{
 		"--tls": secure || c.MTLS, "--mtls": c.MTLS, "--signed-workers": c.SignedWorkers, "--trust-lan": c.TrustLAN,

@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// ringRounds is how many rounds the example takes. gatedRing saves its state after the third
-// again and again, until the gate is open.
+// ringRounds is the number of rounds that the ring example runs. gatedRing is a script that runs the example but stops
+// after the third round, saving its state repeatedly until the file $GATE exists.
 const (
 	ringRounds = 6
 	gatedRing  = `
@@ -31,7 +31,7 @@ ring.main(int(sys.argv[1]))
 `
 )
 
-// ringSum is what the ring adds up to, however many members it has.
+// ringSum returns the expected result of the ring example, which does not depend on the number of members.
 func ringSum() (sum int) {
 	for n := range ringRounds * 1000 {
 		sum += n * n
@@ -92,7 +92,7 @@ func (h *hosts) output(id entropy.JobID, attempt int) string {
 	return string(log.Data)
 }
 
-// inThird reports whether an attempt of a ring has saved its third round.
+// inThird returns a predicate that reports whether the given attempt of a ring job has checkpointed its third round.
 func inThird(attempt int) func(*entropy.Job) bool {
 	return func(j *entropy.Job) bool {
 		n := len(j.Checkpoints)
@@ -100,7 +100,7 @@ func inThird(attempt int) func(*entropy.Job) bool {
 	}
 }
 
-// checkRing checks that each attempt printed its line in begins, and that only the last one printed the sum.
+// checkRing checks that attempt i+1 printed the line begins[i], and that only the last attempt also printed the sum.
 func (h *hosts) checkRing(j *entropy.Job, begins ...string) {
 	h.t.Helper()
 	sum := fmt.Sprintf("the sum is %d\n", ringSum())

@@ -26,15 +26,15 @@ import (
 // standbyIdleTimeout is how long a standby may receive no data before it reconnects.
 const standbyIdleTimeout = time.Minute
 
-// RunStandby replicates the data directory of the client's control plane into dir, until ctx ends. It calls told
-// with each stored commit and a nil error, or with the error that interrupted replication. After [Promote], it
-// returns [ErrPromoted], and the caller should open a control plane on the directory.
+// RunStandby replicates the data directory of the client's control plane into dir, until ctx ends. It calls the
+// function told with each stored commit and a nil error, or with the error that interrupted replication. After
+// [Promote], it returns [ErrPromoted], and the caller should open a control plane on the directory.
 func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) error {
 	return (&standby{client: client, data: ControlConfig{DataDir: dir}.replica(), onProgress: told}).run(ctx)
 }
 
-// RunStandbyWith is [RunStandby] for a standby that would take over with cfg. The status of the
-// control plane that it follows names the settings that differ.
+// RunStandbyWith is like [RunStandby], but takes the configuration that the standby would use after a promotion. The
+// primary's status then lists any settings that differ between the two.
 func RunStandbyWith(ctx context.Context, client *entropy.Client, cfg ControlConfig, told func(c backup.Commit, err error)) error {
 	return (&standby{client: client, data: cfg.replica(), onProgress: told, settings: cfg.withDefaults().recentSettings(func() bool { return false })}).run(ctx)
 }
@@ -141,7 +141,7 @@ func (s *standby) describe() standbyCopy {
 	return mine
 }
 
-// receiver returns the receiver for a replication stream. have and mine must be the values sent in its request.
+// receiver returns the receiver for a replication stream. The arguments have and mine must be the values sent in its request.
 func (s *standby) receiver(ctx context.Context, have []backup.Stamp, mine standbyCopy, stored chan struct{}) *backup.Receiver {
 	first := true
 	return &backup.Receiver{Dir: s.data.Path, Have: have, Pages: mine.Pages,

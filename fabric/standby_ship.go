@@ -20,7 +20,8 @@ type standbyCopy struct {
 	Kept     []string          `json:"kept"`
 }
 
-// keepNote tells a standby that it has history which the control plane lacks.
+// keepNote is the commit note that tells a standby to keep a copy of its data, because it has history that the control
+// plane lacks.
 const keepNote = "keep"
 
 // ship streams the data that a standby lacks, and then each change, until ctx ends.

@@ -35,7 +35,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	defer cancel()
 	alarms.Add(&st, c.analysis.HealingAlarms(ctx)...)
 	alarms.Add(&st, c.notifier.Alarms(ctx)...)
-	if st.DeadItems, err = c.analysis.Ledger().CountDead(ctx); err != nil && ctx.Err() == nil { // if it hangs, its relay raises an alarm
+	if st.DeadItems, err = c.analysis.Ledger().CountDead(ctx); err != nil && ctx.Err() == nil { // if the ledger hangs, its relay raises an alarm
 		alarms.Add(&st, alarms.New(alarms.LedgerUnreadable, "", "cannot read the ledger: %v", err))
 	}
 	unwritable := c.addStorageStatus(&st)
@@ -43,7 +43,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	c.addFailover(ctx, &st)
 	if b := c.Bus(); b != nil {
 		st.Bus = busStatus(ctx, b)
-		busy := ctx.Err() != nil && b.Health(ctx) == nil // if it hangs instead, its relay falls behind and raises an alarm
+		busy := ctx.Err() != nil && b.Health(ctx) == nil // if the bus hangs instead, its relay lags and raises an alarm
 		if st.Bus.Problem != "" && !(st.Bus.Embedded && (unwritable || busy)) {
 			alarms.Add(&st, alarms.New(alarms.Bus, "", "the bus: %s", st.Bus.Problem))
 		}
@@ -51,7 +51,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	return st, nil
 }
 
-// metricsStatus is the cheaper status that the metrics show.
+// metricsStatus provides the metrics with a reduced status that is cheaper to compute.
 type metricsStatus struct{ control *Control }
 
 func (m metricsStatus) Status(ctx context.Context) (entropy.Status, error) {
@@ -96,7 +96,7 @@ func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 	return unwritable
 }
 
-// busStatus converts the status of a bus.
+// busStatus returns the state of a bus in the form that the API reports.
 func busStatus(ctx context.Context, of *bus.Bus) *entropy.BusStatus {
 	b := of.Status(ctx)
 	st := &entropy.BusStatus{Embedded: b.Embedded, Address: b.Address, Version: b.Version, Connected: b.Connected, Since: b.Since, Problem: b.Problem,

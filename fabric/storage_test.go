@@ -41,7 +41,7 @@ func TestStorageAfterPruneAndRestore(t *testing.T) {
 	m.settle(70)
 	_, err = fabric.PruneAt(ctx, m.control, time.Now().Add(20*oneDay), false)
 	m.must(err)
-	fill("bob") // with the ID that alice had
+	fill("bob") // bob reuses the job ID that alice had
 	wantFull("bob")
 	m.restart()
 	wantFull("bob")

@@ -105,7 +105,7 @@ func unpackStored(t *testing.T, release, archive string) string {
 	return dir
 }
 
-// eachStoredPair runs a test on each release that has left the files of a pair; see scripts/stored.
+// eachStoredPair runs a test for each earlier release whose test data includes the files of a pair; see scripts/stored.
 func eachStoredPair(t *testing.T, test func(t *testing.T, dir string)) {
 	archives, err := filepath.Glob("testdata/stored/*/pair.tar.gz")
 	if err != nil || len(archives) == 0 {
@@ -117,8 +117,8 @@ func eachStoredPair(t *testing.T, test func(t *testing.T, dir string)) {
 	}
 }
 
-// proves P-4 (upgrades): the encrypted backup of an earlier release restores, and a job in it runs
-// with the tree of files that the release stored: its link and its executable file.
+// proves P-4 (upgrades): an encrypted backup made by an earlier release can be restored. A job from that backup then
+// runs with its stored file tree, including a symlink and an executable file.
 func TestRestoresStoredEncryptedBackup(t *testing.T) {
 	t.Parallel()
 	eachStoredPair(t, func(t *testing.T, dir string) {
@@ -170,7 +170,7 @@ func TestReadsStoredPair(t *testing.T) {
 	})
 }
 
-// proves P-4 (upgrades): an unencrypted backup that fcf6d0ad made restores.
+// proves P-4 (upgrades): an unencrypted backup made by the release at commit fcf6d0ad can be restored.
 func TestRestoresStoredBackup(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -40,8 +40,7 @@ func suppliers() (items []json.RawMessage) {
 	return items
 }
 
-// importAll sends items in batches, each until it is acknowledged; between is called
-// after each.
+// importAll sends items in batches, retrying each until it is acknowledged. It calls the function between after each batch.
 func importAll(t *testing.T, in entropy.IngestService, items []json.RawMessage, between func(sent int)) {
 	t.Helper()
 	for i := 0; i < len(items); i += 500 {
@@ -307,7 +306,7 @@ func TestAStepVanishes(t *testing.T) {
 			id, step, at.Format(time.RFC3339Nano), id, step))
 	}
 	now := time.Now()
-	for i := range 200 { // an hour of the past
+	for i := range 200 { // one hour of past events
 		at := now.Add(-time.Hour - time.Duration(200-i)*20*time.Second)
 		for j, step := range []string{"taken", "packed", "sent"} {
 			add(fmt.Sprintf("p%d", i), step, at.Add(time.Duration(j)*2*time.Second))

@@ -16,17 +16,17 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// takeoverFile passes a takeover from a restore, promotion or repair to the next start. Those
-// commands append no events, so that the journal stays readable for the release that wrote it.
+// takeoverFile holds the takeover record that a restore, promotion or repair leaves for the control plane's next
+// start. Those commands append no events, so that the journal stays readable for the release that wrote it.
 const takeoverFile = "takeover.json"
 
 // takeover lists the jobs that must not run twice and may have run in the lost history.
 type takeover struct {
 	Hold []entropy.JobID `json:"hold"`
-	Done bool            `json:"done,omitempty"` // they were held, and may have been released since
+	Done bool            `json:"done,omitempty"` // the jobs have been held, and may have been released since
 	// Running has the assignments that had started. They may have ended in the lost history.
 	Running []entropy.AssignmentID `json:"running,omitempty"`
-	// Started has the --no-retry jobs among them. They never start again, so they need no hold.
+	// Started lists the --no-retry jobs whose assignments are in Running. They never start again, so they need no hold.
 	Started []entropy.JobID `json:"started,omitempty"`
 }
 
@@ -58,7 +58,8 @@ func noteTakeover(ctx context.Context, dir, path string) (t takeover, err error)
 	return t, noteForStart(dir, takeoverFile, t)
 }
 
-// noteForStart writes a note that the account of the control plane can read.
+// noteForStart writes a file into dir for the control plane's next start, and makes sure that the control plane's
+// account can read it.
 func noteForStart(dir, name string, content any) error {
 	owner, err := os.Stat(filepath.Join(dir, JournalFile))
 	if err == nil {
@@ -80,10 +81,10 @@ func (t *takeover) noteRunning(j *entropy.Job) error {
 	return nil
 }
 
-// takenOver returns [actors.Config.TakenOver].
+// takenOver returns the assignments that were running at the last takeover, for [actors.Config.TakenOver].
 func (c *Control) takenOver() map[entropy.AssignmentID]bool {
 	ids := make(map[entropy.AssignmentID]bool)
-	if t, err := note.Read[takeover](c.cfg.DataDir, takeoverFile); err == nil && t != nil { // finishTakeover reports an error
+	if t, err := note.Read[takeover](c.cfg.DataDir, takeoverFile); err == nil && t != nil { // finishTakeover reports any read error
 		for _, id := range t.Running {
 			ids[id] = true
 		}

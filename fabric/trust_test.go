@@ -88,7 +88,7 @@ func TestTLSOffLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	elsewhere := strings.Replace(c.URL(), "127.0.0.1", "127.0.0.2", 1) // an address that no certificate names
+	elsewhere := strings.Replace(c.URL(), "127.0.0.1", "127.0.0.2", 1) // an address that is not in any certificate
 	for name, try := range map[string]struct {
 		server string
 		conf   entropy.ClientConfig

@@ -23,8 +23,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// WorkerConfig configures a [Worker]. DataDir is required, and
-// TokenFile unless Control is set.
+// WorkerConfig configures a [Worker]. DataDir is always required, and TokenFile is required unless Control is set.
 type WorkerConfig struct {
 	DataDir string // holds the worker's key, spool and job files; must not be shared
 	// Server is the control plane's URL. "" means the last known address. If the worker has never registered,
@@ -43,7 +42,7 @@ type WorkerConfig struct {
 	RootCAs *x509.CertPool
 	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
 	Proxy func(*http.Request) (*url.URL, error)
-	// Control, when set, is a control plane in this process: no HTTP, no token.
+	// Control, if set, is a control plane in this process. The worker then calls it directly, without HTTP or a token.
 	Control *Control
 
 	Name   entropy.WorkerID // "" means [DefaultWorkerName]
@@ -51,7 +50,7 @@ type WorkerConfig struct {
 	Labels map[string]string
 	// Resources are offered in addition to the detected resources, and override those with the same name.
 	Resources entropy.Resources
-	Handlers  map[string]worker.Handler // Go handlers it offers
+	Handlers  map[string]worker.Handler // the Go handlers that the worker offers
 	// NoCommands restricts the worker to its Handlers. Otherwise it also runs any submitted command, with the
 	// privileges of this program.
 	NoCommands bool
@@ -68,8 +67,8 @@ type WorkerConfig struct {
 	ShowGPUs string
 	// HealthCheck is a shell command that runs every 30 s. While it fails, the worker takes no jobs. "" means none.
 	HealthCheck string
-	// Allow is a file of what commands may do here; see docs/security/allowlists.md. "" means all that
-	// the worker's account may.
+	// Allow is the path of an allowlist file that restricts the commands on this worker; see docs/security/allowlists.md.
+	// If it is "", commands may do anything that the worker's account may.
 	Allow string
 	// RunAs selects the account under which jobs run: "worker" (the default), "job", "submitter", "auto", or the
 	// name of an account; see docs/security/job-isolation.md.
@@ -173,7 +172,7 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 			entropy.Principal{Role: entropy.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
 	}
 	if cfg.TrustLAN && cfg.TokenFile == "" {
-		systemd.Ready(ctx) // it may wait for an admin
+		systemd.Ready(ctx) // report readiness now, because joining may wait for an admin
 		var err error
 		cfg.Server, err = enroll.Pair(ctx, enroll.PairConfig{Dir: cfg.DataDir, Name: cfg.Name,
 			Key: key, Server: cfg.Server, Proxy: cfg.Proxy, ShowCode: cfg.ShowCode, Logger: cfg.Logger})

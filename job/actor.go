@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Actor gives a job a token, children and a mailbox. Its handler reaches them through [Run.Lab],
-// [Run.Parent] and [Receive]. While it has unfinished descendants it lends its slot to them, and
+// Actor makes a job an actor, which has its own token and a mailbox and can submit child jobs. Its handler uses these
+// through [Run.Lab], [Run.Parent] and [Receive]. While it has unfinished descendants it lends its slot to them, and
 // they are canceled if it is canceled or fails. Children do not inherit the option.
 func Actor() Option { return func(r *request) { r.Spec.Actor = true } }
 

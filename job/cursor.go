@@ -2,7 +2,7 @@ package job
 
 import "sync/atomic"
 
-// cursor is one receiving loop's view of a position that all loops of the attempt share.
+// cursor is one receiving loop's view of the mailbox position that all loops of the attempt share.
 type cursor struct {
 	shared *atomic.Pointer[uint64]
 	seen   *uint64 // the shared position as this loop last read or set it

@@ -17,7 +17,7 @@ type Score struct {
 	Loss  float64
 }
 
-// The two kinds of job. Both are actors: a trial needs a token to send.
+// The two kinds of job. Both are actors: a trial needs a token to send messages.
 var (
 	Trial = job.Define[float64, float64]("trial", job.Actor())
 	Tune  = job.Define[[]float64, float64]("tune", job.Actor())

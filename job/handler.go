@@ -120,8 +120,8 @@ func (r *Run) count(sum string) (int64, error) {
 	return r.children[sum], nil
 }
 
-// countInFile adds one to a counter that several processes share. An append is atomic, and
-// leaves the offset after its own byte.
+// countInFile adds one to a counter that several processes share. It appends one byte to the file, which is atomic,
+// and the resulting file offset is the new count.
 func countInFile(path string) (n int64, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {

@@ -80,7 +80,7 @@ type request struct {
 // In an actor's [Kind.StartAll], the key and the input together identify each child.
 func Once(key string) Option { return func(r *request) { r.IdempotencyKey = key } }
 
-// Keys is [Once] for [Kind.StartAll]: it has one key for each input.
+// Keys is like [Once], but gives each input of [Kind.StartAll] its own idempotency key.
 func Keys(keys ...string) Option { return func(r *request) { r.keys = keys } }
 
 // With changes the job's spec: its timeouts, retries, resources, inputs or variables.

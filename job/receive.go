@@ -29,7 +29,7 @@ func Idle(d time.Duration) ReceiveOption { return func(q *entropy.MailQuery) { q
 // After starts [Receive] after the given message number, such as one saved with a checkpoint.
 func After(number uint64) ReceiveOption { return func(q *entropy.MailQuery) { q.After = &number } }
 
-// confirmTimeout bounds the last call of a [Receive] whose context may have ended.
+// confirmTimeout limits the final request in which [Receive] marks messages as read, since its context may have ended by then.
 const confirmTimeout = 5 * time.Second
 
 // Receive yields the current actor's messages in order, and waits for more until ctx is done. Each attempt starts after
@@ -136,7 +136,7 @@ func (in *receiver) take(mail *entropy.Mail) bool {
 	return in.messages.take(mail.Number)
 }
 
-// confirm reports the last messages, which would otherwise count as unread.
+// confirm tells the control plane that the last messages were received. They would otherwise count as unread.
 func (in *receiver) confirm(ctx context.Context) {
 	if in.messages.after != in.confirmed {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)

@@ -25,8 +25,8 @@ func TestRetryTimesOutAtTheSamePlace(t *testing.T) {
 	}
 }
 
-// shipOrders runs the actor. The bit mask saves selects the points at which it saves its state. For each attempt,
-// failAt holds the child after which that attempt fails.
+// shipOrders runs the actor. The argument saves is a bit mask of the points at which the actor saves its state. For
+// each attempt, failAt holds the child after which that attempt fails.
 func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 	var mu sync.Mutex
 	var shipped, sent []int

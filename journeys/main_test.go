@@ -19,14 +19,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// stageVariable passes the stage to the copy of the test binary that runs the tests.
+// stageVariable passes the path of the stage directory to the copy of the test binary that runs the tests.
 const stageVariable = "ENTROPY_TEST_STAGE"
 
 // nobody is the account that runs the journeys when the tests are started by root.
 const nobody = 65534
 
-// stage is a directory with a copy of everything that the journeys need, because an
-// ordinary account may not be able to read root's checkout.
+// stage is the path of a directory with a copy of everything that the journeys need, because an ordinary account may
+// not be able to read root's checkout.
 var stage = os.Getenv(stageVariable)
 
 func TestMain(m *testing.M) {
@@ -53,7 +53,7 @@ func runOnStage() error {
 	if err := fillStage(dir); err != nil {
 		return err
 	}
-	// Only go test's own account may write its log of opened files.
+	// Drop the flag for go test's log of opened files, which only the original account may write.
 	args := slices.DeleteFunc(os.Args[1:], func(arg string) bool { return strings.HasPrefix(arg, "-test.testlogfile=") })
 	system.CloseOnExec() // an earlier release would leak inherited file descriptors to its children
 	tests := exec.Command(filepath.Join(dir, "journeys.test"), args...)

@@ -30,7 +30,7 @@ type cluster struct {
 // newCluster returns a cluster without servers, whose commands are in bin/ below its directory.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "c") // short, for the sockets
+	dir, err := os.MkdirTemp("", "c") // a short name, because socket paths are limited in length
 	me, uerr := user.Current()
 	if err := errors.Join(err, uerr); err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func (c *cluster) must(script string) {
 	}
 }
 
-// serve runs a server until the test ends, and waits until the script ready succeeds.
+// serve runs a server until the test ends, and waits until the given readiness script succeeds.
 func (c *cluster) serve(command, ready string) {
 	c.t.Helper()
 	log, err := os.CreateTemp(c.dir, "log")
@@ -212,7 +212,7 @@ func startEntropy(t *testing.T, shipped bool) *cluster {
 			"env PATH=$PWD/"+node+"-bin:$PATH entropy worker --name "+node+" --data "+node+" --slots 32 --resource cpu=32 --resource mem=64Gi --limits off --advertise 127.0.0.1 "+
 			"--token-file .local/state/entropy/worker.token --no-discovery --no-gossip --container-runtime none "+flags, "sinfo -h -n "+node+" -o %t | grep -x idle")
 	}
-	for range firstJob / 1000 { // to use up the lower numbers
+	for range firstJob / 1000 { // use up the job numbers below firstJob
 		c.must("scancel $(sbatch --parsable --shared --hold --array=1-1000 --wrap true)")
 	}
 	return c

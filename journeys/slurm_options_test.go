@@ -84,7 +84,8 @@ type optionProof struct {
 	hides          bool // the expected output must appear only without the option
 }
 
-// proofOf returns the first proof that is listed for an option in a place, or else one that expects a message.
+// proofOf returns the first test case listed for an option in the given place. If there is none, it returns a case
+// that expects a warning or an error.
 func proofOf(place, name string, o slurm.Option) optionProof {
 	for line := range strings.Lines(optionProofs) {
 		f := regexp.MustCompile(` +\| +`).Split(strings.TrimSpace(line), 3)
@@ -107,7 +108,7 @@ func proofOf(place, name string, o slurm.Option) optionProof {
 	return p
 }
 
-// tryOption runs the script of a place in a new directory, and returns its messages and files.
+// tryOption runs a script from optionPlaces in a new directory, and returns its messages and files.
 func (c *cluster) tryOption(script, option, others string) string {
 	others, job, _ := strings.Cut(others, "in ")
 	others, earlier, _ := strings.Cut(others, "after ")

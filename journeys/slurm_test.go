@@ -101,7 +101,7 @@ func (c *cluster) transcript(t *testing.T, name, script string) string {
 		switch {
 		case err != nil || path == ".":
 			return err
-		case path == "member-1": // a second copy of that node's files
+		case path == "member-1": // skip the extra copy of the second node's files
 			return fs.SkipDir
 		case !d.Type().IsRegular():
 			target, _ := os.Readlink(filepath.Join(dir, path)) // "" for a directory
@@ -118,7 +118,7 @@ func (c *cluster) transcript(t *testing.T, name, script string) string {
 	return text + strings.Join(files, "")
 }
 
-// normalizer replaces what must differ between two clusters: the directory, times and job numbers.
+// normalizer replaces the output that necessarily differs between two clusters: the directory, times and job numbers.
 type normalizer struct {
 	dir  string
 	jobs []int // in the order of their appearance

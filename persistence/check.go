@@ -60,8 +60,8 @@ func findUnwritable(dir string, depth int) string {
 	return ""
 }
 
-// protectedByWorker reports whether path is in the state directory of this account's worker,
-// which keeps the inputs of jobs read-only. entropy up puts that directory inside its own.
+// protectedByWorker reports whether path is in the state directory of this account's worker, which keeps the inputs of
+// jobs read-only. entropy up puts that directory inside the control plane's data directory.
 func protectedByWorker(path string) bool {
 	return filepath.Base(filepath.Dir(path)) == "worker-state" && ownerOf(path) == account(os.Geteuid())
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
-// TestMain lets the test binary act as the second process.
+// TestMain lets the test binary act as a second process that competes for the directory's lock.
 func TestMain(m *testing.M) {
 	if path := os.Getenv("PERSISTENCE_TEST_OPEN"); path != "" {
 		d, err := persistence.OpenDir(path)

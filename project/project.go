@@ -1,11 +1,9 @@
 // Package project uploads a local directory, so that jobs can run in it or take it as an input.
 //
-//	tree, _, err := project.Upload(ctx, client, ".", project.Options{})
-//	spec := entropy.JobSpec{Project: tree, Setup: &entropy.Setup{Command: "requirements.txt"},
-//		Command: []string{"python", "train.py"}}
+// tree, _, err := project.Upload(ctx, client, ".", project.Options{}) spec := entropy.JobSpec{Project: tree, Setup:
+// &entropy.Setup{Command: "requirements.txt"}, Command: []string{"python", "train.py"}}
 //
-// Only content that the control plane lacks is sent, so an upload that failed continues when it
-// is called again.
+// Only content that the control plane lacks is sent, so calling Upload again resumes a failed upload.
 package project
 
 import (

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The tests of internal/tools/compat cover the rules for Go. This one covers the rest of the script.
+// The tests of internal/tools/compat cover the Go API rules. This test covers the rest of scripts/compat.
 func TestCompat(t *testing.T) {
 	t.Parallel()
 	r := newRepo(t)

@@ -73,7 +73,7 @@ func TestLintFails(t *testing.T) {
 	r.want("git tag -d release; "+lint+" shell", 2, "git fetch --unshallow")
 }
 
-// A missing linter is an error, but only if there is a file for it.
+// A missing linter is an error, but only if there is a file for it to check.
 func TestLintWithoutLinters(t *testing.T) {
 	t.Parallel()
 	r := newLintRepo(t)

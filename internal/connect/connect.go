@@ -23,7 +23,7 @@ import (
 
 // Files of a control plane's data directory.
 const (
-	URLFile        = "control.url" // where it listens
+	URLFile        = "control.url" // holds the URL at which the control plane listens
 	AdminTokenFile = "admin.token"
 )
 
@@ -123,7 +123,7 @@ func (f *Finder) Token(server string) (string, error) {
 	if server != local && !OnLoopback(server) {
 		return "", noToken(server).WithHint("sign in with entropy login, or set --token-file or ENTROPY_TOKEN_FILE")
 	}
-	dir, _ := f.ControlDir() // local has checked it
+	dir, _ := f.ControlDir() // the method local has already checked this error
 	file := filepath.Join(dir, AdminTokenFile)
 	token, err := fileOr(file, "")
 	if err == nil && token == "" {
@@ -238,7 +238,8 @@ func ReadToken(file string) (string, error) {
 	return CheckToken(file, string(b))
 }
 
-// CheckToken validates and returns the single token in text. where names its source in errors.
+// CheckToken validates and returns the single token in text. The argument where describes the token's source for error
+// messages.
 func CheckToken(where, text string) (string, error) {
 	token := strings.TrimSpace(text)
 	if token == "" || strings.ContainsAny(token, "\r\n") || len(token) > 4096 {

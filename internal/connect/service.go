@@ -28,8 +28,8 @@ func (f *Finder) serviceDir(names ...string) (string, error) {
 	return systemd.Own(f.Getenv).DataDir(names...)
 }
 
-// BesideSystemService reports whether dir holds a cluster of an ordinary account, as entropy up
-// leaves it, on a host whose system runs a control plane.
+// BesideSystemService reports whether a non-root account has its own cluster in dir, such as "entropy up" creates,
+// although this host also runs a control plane as a system service.
 func (f *Finder) BesideSystemService(dir string) bool {
 	if _, err := os.Stat(filepath.Join(dir, AdminTokenFile)); err != nil || os.Geteuid() == 0 {
 		return false
@@ -38,8 +38,8 @@ func (f *Finder) BesideSystemService(dir string) bool {
 	return err == nil && u.InUse()
 }
 
-// ServiceAdvice says how to reach the cluster that this host's services belong to, for an
-// account that cannot. It returns "" if the host has no such service.
+// ServiceAdvice returns a hint on how to connect to the cluster of this host's services, for an account that has no
+// access yet. It returns "" if the host has no such service.
 func (f *Finder) ServiceAdvice() string {
 	const login = "log in with a token from entropy user add: entropy login https://HOST:7600"
 	for _, m := range []systemd.Manager{{User: true, Env: f.Getenv}, {Env: f.Getenv}} {

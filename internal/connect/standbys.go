@@ -15,7 +15,7 @@ func (f *Finder) withStandbys(conf entropy.ClientConfig) entropy.ClientConfig {
 	if f.Server != "" {
 		conf.ServerOnly = true
 	} else if dir := f.attemptDir(conf.Token); dir != "" {
-		conf.Standbys = serverlist.File(filepath.Join(dir, serverlist.Name)).Read // the worker writes it
+		conf.Standbys = serverlist.File(filepath.Join(dir, serverlist.Name)).Read // the worker writes this file
 	} else if l, err := f.Login(); err == nil && l == (Login{conf.Server, conf.Token}) {
 		conf.Standbys, conf.OnStandbys = f.standbysOf(l).Read, func(servers []string) { f.SaveStandbys(l, servers) }
 	}

@@ -16,11 +16,11 @@ import (
 // step flushes one thing, so a crash between two steps is covered too. So is a plane that cannot
 // write: it takes no step. With disks set, one plane's copy may also be damaged or rolled back.
 
-// host is a plane with its journal, a set of commits.
+// host models a control plane and its journal, which is a set of commits.
 type host struct {
 	State
 	log     uint8
-	pending uint8 // the commit that waits for its answer
+	pending uint8 // the commit that has not been acknowledged to the client yet
 	stale   bool  // the pending commit arrived after the other plane took over
 	ready   bool  // the pending commit has passed the barrier
 
@@ -29,7 +29,7 @@ type host struct {
 	kept    uint8 // commits that it set aside
 }
 
-// message is a state that a plane has had, with its journal then.
+// message is a past state of a plane, together with its journal at that time.
 type message struct {
 	State
 	log           uint8
@@ -40,7 +40,7 @@ type world struct {
 	hosts   [2]host
 	witness Grant
 	sent    [2]string // sets of interned messages, by sender
-	grants  string    // likewise
+	grants  string    // the set of interned grants that the witness has sent
 	acked   uint8
 	commits int
 	owner   int // the plane that most recently took the role Alone
@@ -90,7 +90,7 @@ func intern[T comparable](table *[]T, set string, v T) string {
 	return string(all)
 }
 
-// visit sends the current states, and queues the world if it is new.
+// visit adds the current states to the deliverable messages, and queues w for exploration unless it was seen before.
 func (e *explorer) visit(w world) {
 	for x, h := range w.hosts {
 		said := h.State
@@ -203,7 +203,7 @@ func (e *explorer) serve(w world, x int) {
 	e.visit(w)
 }
 
-// operate does what a plane or its operator may do at any time.
+// operate explores the steps that plane x or its operator may take at any time.
 func (e *explorer) operate(w world, x int) {
 	h, other := w.hosts[x], w.hosts[1-x]
 	if h.Role == Alone && h.N < e.pairings && (!w.rolledBack || other.Follows(h.State) && other.log == h.log) {
@@ -240,7 +240,7 @@ func (e *explorer) deliver(w world, x int) {
 		case heard != h.State:
 			e.set(w, x, heard)
 		case m.damaged && !e.sendsDamage:
-		case m.cold && m.Role == Primary && h.Role == Standby && h.log&^m.log != 0: // it is not admitted
+		case m.cold && m.Role == Primary && h.Role == Standby && h.log&^m.log != 0: // the primary refuses a standby with newer data
 		case h.Follows(m.State) && (h.log != m.log || h.damaged != m.damaged) && (h.Role == Behind || h.log&^m.log == 0): // rounds of a pairing arrive in order
 			if e.disks && !e.discard(m.State, h.State, !m.cold) {
 				next.hosts[x].kept |= h.holds() &^ m.log

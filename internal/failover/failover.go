@@ -89,7 +89,7 @@ func (s State) Confirmed(p State) bool {
 	return s.Role == Primary && p.Role == Standby && p.N == s.N && p.ID == s.Partner
 }
 
-// Pair starts the next pairing, with a witness or none. The plane then waits for its partner.
+// Pair starts the next pairing, with the given witness, or without one if that is "". The plane then waits for its partner.
 func (s State) Pair(witness string) State {
 	if s.Role == Alone && !s.Takeover {
 		s.N, s.Role, s.Witness, s.Forced = s.N+1, Primary, witness, 0
@@ -106,7 +106,7 @@ func (s State) StepOut() State {
 	return s
 }
 
-// Replace lets a standby take over from an unhealthy primary, which may be unable to record that it stepped out.
+// Replace lets a standby take over from an unhealthy primary, which may be unable to record that it gave up its role.
 // It applies only to a pair without a witness, where it is safe because the primary cannot continue alone.
 func (s State) Replace() State {
 	if s.Role == Standby && s.Witness == "" {
@@ -159,7 +159,7 @@ func (g Grant) Decide(c Claim) Grant {
 	return g
 }
 
-// Granted returns the state after learning a witness's record.
+// Granted returns the plane's state after it learns of the witness's decision g.
 func (s State) Granted(g Grant) State {
 	switch {
 	case !s.Paired() || s.Witness == "" || g.Witness != s.Witness || g.N < s.N:

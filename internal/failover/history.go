@@ -19,7 +19,7 @@ type Mark struct {
 	Rows uint64 `json:"rows"`
 }
 
-// In returns the mark of a history in pairing n.
+// In returns the [Mark] for history h in pairing number n.
 func (h History) In(n uint64) Mark { return Mark{n, h.Seq, h.Rows} }
 
 // Lacks reports whether m is behind o in its pairing, journal or ledger.
@@ -27,8 +27,8 @@ func (m Mark) Lacks(o Mark) bool {
 	return m.N < o.N || m.N == o.N && (m.Seq < o.Seq || m.Rows < o.Rows)
 }
 
-// Compare checks the plane's history h against the witness's mark and returns the new state. A paired plane that
-// lacks acknowledged data steps out.
+// Compare checks the plane's history h against the witness's mark and returns the new state. A paired plane that lacks
+// acknowledged data gives up its right to serve.
 func (s State) Compare(h History, acked Mark) State {
 	if s.Paired() && h.Epoch != 0 && h.In(s.N).Lacks(acked) {
 		return s.StepOut()

@@ -18,7 +18,8 @@ type exitError struct {
 
 func (e *exitError) Unwrap() error { return e.error }
 
-// mark adds an instruction to those that an error already has, and cancels a snooze.
+// mark wraps err in an exitError and applies set to it. The result keeps any retry instructions that err already has,
+// except for a snooze.
 func mark(err error, set func(*exitError)) error {
 	if err == nil {
 		err = errors.New("the handler failed without giving an error")

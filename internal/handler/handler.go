@@ -1,6 +1,6 @@
-// Package handler runs one attempt of a Go handler and turns its end into a completion.
-// A worker and entropytest both use it, so that a handler behaves in a test as it does in
-// production. It needs no disk and builds on every system.
+// Package handler runs one attempt of a Go handler and converts its result into a completion. A worker and entropytest
+// both use it, so that a handler behaves in a test as it does in production. It needs no disk and builds on every
+// system.
 package handler
 
 import (
@@ -32,7 +32,7 @@ func NewAttempt() *Attempt {
 	return &Attempt{ctx: ctx, cancel: cancel}
 }
 
-// Term cancels the handler's context. Only the first reason counts, and none after [Attempt.End].
+// Term cancels the handler's context. Only the first reason counts, and it is ignored after [Attempt.End].
 func (a *Attempt) Term(reason entropy.Reason) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

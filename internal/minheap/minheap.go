@@ -28,7 +28,7 @@ func (s *items[T]) Push(x any)        { *s = append(*s, x.(T)) }
 func (s *items[T]) Pop() any {
 	n := len(*s) - 1
 	last := (*s)[n]
-	clear((*s)[n:]) // so that it can be collected
+	clear((*s)[n:]) // let the garbage collector free the item
 	*s = (*s)[:n]
 	return last
 }

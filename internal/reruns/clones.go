@@ -6,9 +6,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// MergeClones treats a job as a run of an older one if the two differ only in which run of a dependency they wait for,
-// as after entropy clone --after. The jobs must be complete and indexed, and the oldest must be first. work maps all
-// runs of one dependency to the same ID.
+// MergeClones treats a job as a rerun of an older job if the two differ only in which run of a dependency they wait
+// for, as after "entropy clone --after". The jobs must be fully loaded, already indexed, and ordered oldest first. The
+// map argument maps all runs of one dependency to the same ID.
 func (x *Index) MergeClones(jobs []*entropy.Job, work map[entropy.JobID]entropy.JobID) error {
 	waiting := make(map[string][]*entropy.Job) // the jobs that have no clone yet, by hash
 	for _, j := range jobs {

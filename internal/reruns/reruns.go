@@ -11,11 +11,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// LabelFirstRun is the label by which a job outside an array finds its retries. The retries of an array's members
-// have [entropy.LabelRetryOf] instead.
+// LabelFirstRun is the label on a retry that identifies the original job, so that its retries can be looked up. The
+// retries of an array's members have [entropy.LabelRetryOf] instead.
 const LabelFirstRun = "entropy.first-run"
 
-// FirstRun returns the value of [LabelFirstRun] for a retry of old, or "" if it gets none.
+// FirstRun returns the value of [LabelFirstRun] for a retry of the given job, or "" if the retry gets no such label.
 func FirstRun(old *entropy.Job) string {
 	if old.State == entropy.Succeeded || old.OriginalArray() != "" {
 		return ""
@@ -23,7 +23,7 @@ func FirstRun(old *entropy.Job) string {
 	return cmp.Or(old.Spec.Labels[LabelFirstRun], string(old.ID))
 }
 
-// Source reads jobs. Both the journal and a client are one.
+// Source reads jobs. Both the journal and a client implement it.
 type Source interface {
 	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 	Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error)
@@ -35,7 +35,7 @@ type Index struct {
 	source Source
 	jobs   map[entropy.JobID]*entropy.Job
 	first  map[entropy.JobID]entropy.JobID
-	runs   map[entropy.JobID][]*entropy.Job // by first run
+	runs   map[entropy.JobID][]*entropy.Job // keyed by the ID of the first run
 	listed map[listing]bool
 }
 
@@ -47,7 +47,8 @@ func NewIndex(source Source) *Index {
 		make(map[entropy.JobID][]*entropy.Job), make(map[listing]bool)}
 }
 
-// Add indexes jobs and the runs that they retry. Only this makes a retry known that has no label, as from release 0.3.0.
+// Add indexes jobs and the runs that they retry. A retry without a label, as created by release 0.3.0, becomes known
+// only through Add.
 func (x *Index) Add(ctx context.Context, jobs ...*entropy.Job) error {
 	for _, j := range jobs {
 		x.jobs[j.ID] = j
@@ -69,7 +70,7 @@ func (x *Index) Runs(ctx context.Context, j *entropy.Job) ([]*entropy.Job, error
 	if err := x.Add(ctx, j); err != nil {
 		return nil, err
 	}
-	for i := 0; i < len(x.Known(j)); i++ { // the list grows
+	for i := 0; i < len(x.Known(j)); i++ { // the list grows during the loop
 		run := x.Known(j)[i]
 		l := listing{run.TenantName(), LabelFirstRun, FirstRun(run)}
 		if array := run.OriginalArray(); array != "" {
@@ -91,12 +92,12 @@ func (x *Index) Runs(ctx context.Context, j *entropy.Job) ([]*entropy.Job, error
 	return x.Known(j), nil
 }
 
-// firstOf indexes a job, and returns its first run. Running a successful job again is new work.
+// firstOf indexes a job, and returns its first run. The retry of a successful job counts as a new first run.
 func (x *Index) firstOf(ctx context.Context, j *entropy.Job) (first entropy.JobID, err error) {
 	if first, known := x.first[j.ID]; known {
 		return first, nil
 	}
-	first, x.first[j.ID] = j.ID, j.ID // submitted jobs can form a cycle
+	first, x.first[j.ID] = j.ID, j.ID // set this now, because user-supplied retry links can form a cycle
 	if j.Spec.RetryOf != "" {
 		id := cmp.Or(entropy.JobID(j.Spec.Labels[LabelFirstRun]), j.Spec.RetryOf)
 		old := x.jobs[id]
@@ -105,7 +106,7 @@ func (x *Index) firstOf(ctx context.Context, j *entropy.Job) (first entropy.JobI
 		}
 		switch {
 		case entropy.ErrorCode(err) == entropy.CodeNotFound, err == nil && (old.TenantName() != j.TenantName() || old.CreatedAt.After(j.CreatedAt)):
-			first, err = entropy.JobID(j.TenantName()+"/")+id, nil // it was pruned, and its ID may be another job's now
+			first, err = entropy.JobID(j.TenantName()+"/")+id, nil // the first run was pruned; its ID may be reused
 		case err == nil && old.State != entropy.Succeeded:
 			first, err = x.firstOf(ctx, old)
 		}
@@ -133,7 +134,8 @@ func Unsuccessful(j *entropy.Job) bool {
 	return states[entropy.Failed]+states[entropy.Canceled] > 0
 }
 
-// MemberStates counts an array's members by state. If it includes the states of its retries, they count instead.
+// MemberStates counts an array's members by state. If the array has counts that take its retries into account, it
+// returns those.
 func MemberStates(array *entropy.Job) map[entropy.State]int64 {
 	if r := array.Array.Retries; r != nil {
 		return r.States
@@ -141,7 +143,7 @@ func MemberStates(array *entropy.Job) map[entropy.State]int64 {
 	return array.Array.States
 }
 
-// SubmittedAs returns the ID of a job's array, or its own.
+// SubmittedAs returns the ID of the job's array if it is a member, and otherwise the job's own ID.
 func SubmittedAs(j *entropy.Job) entropy.JobID {
 	if j.Spec.Array != nil {
 		return j.Spec.Array.Of
@@ -149,15 +151,15 @@ func SubmittedAs(j *entropy.Job) entropy.JobID {
 	return j.ID
 }
 
-// Follow returns what stands for an unsuccessful job or array now: a job's current run, or the first array of a chain of
-// retries, whose state includes theirs.
+// Follow returns the ID that now represents an unsuccessful job or array. For a job, that is its current run. For an
+// array, it is the first array in the chain of retries, whose state includes the retries' results.
 func (x *Index) Follow(ctx context.Context, j *entropy.Job) (entropy.JobID, error) {
 	if j.Array == nil {
 		runs, err := x.Runs(ctx, j)
 		return cmp.Or(Current(runs), j).ID, err
 	}
 	page, err := x.source.Jobs(ctx, entropy.JobFilter{Tenant: j.TenantName(), Array: j.OriginalArray(), Until: j.CreatedAt, Limit: 1, OmitEnv: true})
-	if err != nil || len(page.Jobs) == 0 { // j is the first array, or that was pruned
+	if err != nil || len(page.Jobs) == 0 { // j is the first array, or the first array was pruned
 		return j.ID, err
 	}
 	return j.OriginalArray(), nil

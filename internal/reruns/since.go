@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// Since returns the jobs and arrays submitted since a time that directly or indirectly retry j. Unlike an [Index], it
-// includes the retries of successful runs. For an array it returns only those, and ignores since.
+// Since returns the jobs and arrays submitted since the given time that directly or indirectly retry j. Unlike an
+// [Index], it includes the retries of successful runs. For an array it returns only the retries of successful runs,
+// and ignores the time.
 func Since(ctx context.Context, source Source, j *entropy.Job, since time.Time) (ids []entropy.JobID, _ error) {
 	if j.Array != nil {
 		since = j.CreatedAt

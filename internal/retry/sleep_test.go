@@ -40,7 +40,7 @@ func TestSleep(t *testing.T) {
 	}
 }
 
-// A loop that sleeps for no time must still notice the end of its context.
+// Sleep reports a canceled context even if the duration is zero, so that a loop around it still ends.
 func TestEndedContextIsAlwaysReported(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -108,7 +108,7 @@ func CheckOwner(who entropy.Principal, spec *entropy.JobSpec) error {
 	return nil
 }
 
-// CheckAuthor is CheckOwner for the job or action of a schedule.
+// CheckAuthor is like [CheckOwner], for the job or action that a schedule creates.
 func CheckAuthor(who entropy.Principal, s *entropy.ScheduleSpec) error {
 	if len(s.Action) > 0 && who.Within() != "" {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").

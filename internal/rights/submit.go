@@ -13,7 +13,7 @@ import (
 // Submitter is a caller that submits jobs.
 type Submitter struct {
 	Who   entropy.Principal
-	Actor *entropy.Job // required if Who is a job token: its job
+	Actor *entropy.Job // the job that the token belongs to; required if Who is a job token
 	Find  func(context.Context, entropy.JobID) (*entropy.Job, error)
 }
 
@@ -65,8 +65,8 @@ func HiddenError(names []string) error {
 		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
 }
 
-// checkReferences rejects a spec that refers to a job that the caller may not access. reached caches the jobs that have
-// passed the check.
+// checkReferences rejects a spec that refers to a job that the caller may not access. The map reached caches the jobs
+// that have passed the check.
 func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, call []entropy.Submission, reached map[entropy.JobID]bool) error {
 	if s.Who.Within() == "" {
 		return nil

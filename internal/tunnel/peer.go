@@ -48,7 +48,7 @@ type Peer struct {
 	since  time.Time
 	closed bool
 	done   chan struct{}
-	over   bool // done is closed
+	over   bool // the channel done has been closed
 
 	met     chan struct{} // closed after the first handshake
 	attempt int           // as reported by the other side
@@ -190,7 +190,7 @@ func (p *Peer) deliver(in *incoming) {
 	p.cond.Broadcast()
 }
 
-// settle closes done if the tunnel has finished. The lock is held.
+// settle closes p.done if the tunnel has finished. The lock is held.
 func (p *Peer) settle() {
 	over := true
 	for _, o := range p.out {

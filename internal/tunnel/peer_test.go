@@ -33,8 +33,8 @@ func (b *brittle) Write(p []byte) (int, error) {
 	return b.Conn.Write(p)
 }
 
-// pair connects two peers again and again until both are done. Each connection
-// carries a random number of bytes, on average about mean.
+// pair connects two peers again and again until both are done. Each connection carries a random number of bytes, with
+// roughly the given mean.
 func pair(t *testing.T, a, b *Peer, mean int) (connections int) {
 	t.Helper()
 	for connections < 10_000 {

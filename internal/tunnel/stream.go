@@ -117,7 +117,7 @@ func (o *Outgoing) acknowledge(to uint64) error {
 	return nil
 }
 
-// incoming is a stream from the other side to a writer here.
+// incoming is a stream that is received from the other side and copied to a local writer.
 type incoming struct {
 	to       io.Writer
 	buf      []byte // received but not yet written

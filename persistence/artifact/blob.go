@@ -125,7 +125,7 @@ func (s *Store) moveIntoStore(moves ...move) error {
 		dirs = append(dirs, filepath.Dir(to))
 	}
 	if err := s.dirs.Sync(dirs...); err != nil {
-		return s.fault("store blob", err) // the blobs stay unsettled, so the next lookup syncs again
+		return s.fault("store blob", err) // the blobs stay marked as not durable, so the next lookup syncs again
 	}
 	s.settle(moves, -1)
 	if err := errors.Join(errs...); err != nil {

@@ -56,7 +56,7 @@ func (s *Store) commitPart(f *os.File, job entropy.JobID, sum string) error {
 		return s.fault("store checkpoint", err)
 	}
 	err := s.disk.rename(f.Name(), s.partPath(job, sum))
-	if errors.Is(err, fs.ErrNotExist) { // the job's first part
+	if errors.Is(err, fs.ErrNotExist) { // this is the job's first part, so its directory does not exist yet
 		if err = os.MkdirAll(s.path(checkpointDir, string(job)), 0o700); err == nil {
 			err = s.disk.rename(f.Name(), s.partPath(job, sum))
 		}

@@ -33,7 +33,7 @@ type Config struct {
 	Replica Replica
 }
 
-// Replica is a copy of the store that gets large files ahead of time.
+// Replica is a standby's copy of the store, to which large files are sent before they are committed.
 type Replica interface {
 	// SendAhead is called before a file is renamed, with its old and new paths. It may block.
 	SendAhead(from, to string)

@@ -45,7 +45,7 @@ func (s *Store) Discard(a entropy.AssignmentID) {
 func (s *Store) setAside(a entropy.AssignmentID) error {
 	from, to := s.path(stageDir, string(a)), s.path(evidenceDir, string(a))
 	if err := os.Remove(from); err == nil || errors.Is(err, fs.ErrNotExist) {
-		return nil // nothing was left
+		return nil // the assignment has no staged files
 	}
 	if err := s.disk.rename(from, to); err != nil {
 		if err := s.mergeInto(from, to); err != nil {

@@ -51,8 +51,8 @@ func SortAbsent(dir string, paths []string) (a *Absent, err error) {
 	return a, nil
 }
 
-// replaced reports whether the store has removed a log's file because it has a successor. An
-// unreadable successor does not count.
+// replaced reports whether the store removed a log file on purpose, because the log was packed into the database or a
+// newer tail segment exists. A replacement that cannot be read does not count.
 func (a *Absent) replaced(db *sql.DB, part []string) bool {
 	if len(part) > 3 { // a long log's tail segments are removed oldest first
 		left, err := os.ReadDir(filepath.Join(a.dir, part[0], part[1], part[2]))

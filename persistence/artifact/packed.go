@@ -36,7 +36,7 @@ type packed struct {
 
 	mu     sync.Mutex
 	db     *sql.DB // opened on first use
-	absent bool    // there is no file, as in a store of an earlier release
+	absent bool    // the database file does not exist, as in a store of an earlier release
 }
 
 // open returns the database, or nil if it does not exist and create is false.
@@ -282,8 +282,8 @@ func (p *packing) readLog(ctx context.Context, l *idleLog) (err error) {
 	return nil
 }
 
-// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum and
-// a new row, so damage stays visible and a file that lost its tail erases nothing.
+// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum and a new row, so damage
+// stays visible and a truncated file cannot overwrite a complete row.
 func storeLogs(db *sql.DB, logs []idleLog) error {
 	tx, err := db.Begin()
 	if err != nil {

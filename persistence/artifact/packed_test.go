@@ -100,7 +100,7 @@ func TestPackPassesOverUnreadable(t *testing.T) {
 	if n, err := s.PackLogs(t.Context(), time.Now().Add(time.Hour)); n != logs-1 || err == nil || !strings.Contains(err.Error(), bad) || !exists(bad) {
 		t.Errorf("%d logs were packed, %v", n, err)
 	}
-	if n, damaged, err := s.VerifyLogs(t.Context()); n != logs-2 || len(damaged) > 0 || err != nil { // the empty one has no checksum
+	if n, damaged, err := s.VerifyLogs(t.Context()); n != logs-2 || len(damaged) > 0 || err != nil { // the empty log has no checksum
 		t.Errorf("of %d logs %v are damaged, %v", n, damaged, err)
 	}
 }

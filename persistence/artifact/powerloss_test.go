@@ -106,7 +106,8 @@ func (n name) change(files map[string]*content) {
 	files[n.to] = n.file
 }
 
-// lose writes into the destination directory one random state in which a power cut could leave root.
+// lose simulates a power cut: it writes one random possible post-crash state of the directory root to the destination
+// directory.
 func (d *platter) lose(r *rand.Rand, root, to string) error {
 	files := maps.Clone(d.synced)
 	for _, n := range d.names {

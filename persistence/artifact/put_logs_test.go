@@ -50,7 +50,7 @@ func TestPutLogs(t *testing.T) {
 	}
 }
 
-// proves W-7: neither a late piece nor a file that lost its tail replaces flushed output.
+// proves W-7: neither a late piece nor a truncated file replaces flushed output.
 func TestFlushedOutputStays(t *testing.T) {
 	t.Parallel()
 	s := newStore(t)

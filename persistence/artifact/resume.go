@@ -78,7 +78,7 @@ func (s *Store) finishPartial(f *os.File, sum string, size, offset int64, r io.R
 // writebackStep is the number of bytes between requests to start writeback.
 const writebackStep = 8 << 20
 
-// partialWriter appends to a file and keeps the disk busy, so that the final fsync has little to do.
+// partialWriter appends to a file and starts writeback as it goes, so that the final fsync has little to do.
 type partialWriter struct {
 	s           *Store
 	f           *os.File

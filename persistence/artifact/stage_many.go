@@ -28,7 +28,7 @@ func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (m
 		return nil, s.fault("stage artifacts", err)
 	}
 	defer s.release(a, st)
-	st.publishing.RLock() // excludes Discard
+	st.publishing.RLock() // blocks a concurrent Discard
 	defer st.publishing.RUnlock()
 	if !st.addFiles(0) {
 		return nil, discarded(a)

@@ -255,7 +255,7 @@ func TestEvidence(t *testing.T) {
 	if got := files(t, s, evidenceDir); !slices.Equal(got, []string{at("b", 1), at("c", 2), at("d", 3)}) {
 		t.Fatalf("evidence: %v", got)
 	}
-	stage(t, s, "b", noise(9, 100)) // a late piece of an assignment that has evidence
+	stage(t, s, "b", noise(9, 100)) // a late upload for an assignment whose files were already kept as evidence
 	s.Discard("b")
 	if got := files(t, s, evidenceDir); !slices.Equal(got, sorted(at("b", 1), at("b", 9), at("d", 3))) {
 		t.Fatalf("evidence after a second discard: %v", got)
@@ -312,8 +312,7 @@ func TestDiscardEndsUploads(t *testing.T) {
 	stage(t, s, "a", p) // the store accepts a new upload; fencing the assignment is up to the caller
 }
 
-// Uploads, publishing, discarding, sweeping and closing at once: nothing wrong
-// is ever published, and nothing hangs.
+// Concurrent uploads, publishing, discarding, sweeping and closing never publish wrong content and never hang.
 func TestEverythingAtOnce(t *testing.T) {
 	s := newStore(t)
 	var wg sync.WaitGroup

@@ -32,7 +32,7 @@ type staged struct {
 	hash  hash.Hash // the running hash of the first size bytes; nil if the file must be reread
 	size  int64
 	whole bool // the file has its final name
-	gone  bool // discarded
+	gone  bool // the upload was discarded
 }
 
 // rehash recomputes the hash and size from the file, so that an upload can resume after a restart.

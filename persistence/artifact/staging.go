@@ -24,7 +24,7 @@ type staging struct {
 	count int                // files on disk
 
 	quota sync.Mutex
-	bytes int64 // on disk
+	bytes int64 // the total size of the files on disk
 }
 
 // acquire returns an assignment's staging area, loading it from disk if necessary. The caller must call release.
@@ -73,7 +73,8 @@ func (s *Store) emptied(a entropy.AssignmentID, st *staging, moves []move) {
 	os.Remove(s.path(stageDir, string(a))) // fails, as intended, unless the directory is empty
 }
 
-// join returns the staged file for an artifact and registers the caller as a user. The caller must call part.
+// join returns the staged file for an artifact and registers the caller as a user. The caller must call the method
+// part when done.
 func (st *staging) join(a entropy.AssignmentID, sum, path string) (*staged, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -43,7 +43,7 @@ type Store struct {
 	settling map[string]int // blobs renamed into place whose directory is not yet synced
 	staging  map[entropy.AssignmentID]*staging
 
-	partials sync.Map // by path: a channel that is closed when the request that writes the upload ends
+	partials sync.Map // maps a partial upload's path to a channel that is closed when its current writer finishes
 
 	logs     logLocks
 	packed   packed
@@ -84,7 +84,7 @@ func open(conf Config, d *disk) (*Store, error) {
 		return nil, errors.Join(s.fault("open artifact store", err), s.lock.Close())
 	}
 	// Open the database now: creating it later would delay the first results, and opening it fails on a full disk.
-	_, _ = s.packed.open(created) // its first use tries again, and reports the error
+	_, _ = s.packed.open(created) // on failure, the first use tries again and reports the error
 	return s, nil
 }
 
@@ -164,7 +164,7 @@ func (s *Store) Close() error {
 	return errors.Join(s.packed.close(), s.lock.Close())
 }
 
-// enter begins a step that changes the disk; leave ends it. Steps do not nest.
+// enter begins an operation that modifies the disk, and the method leave ends it. Such operations must not be nested.
 func (s *Store) enter() error {
 	s.life.RLock()
 	if s.closed {

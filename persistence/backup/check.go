@@ -62,7 +62,7 @@ func (c *checker) read(ctx context.Context, sum string) ([]byte, error) {
 	return nil, errDamaged
 }
 
-// reachable returns an error if the whole location has gone, and not just its format file.
+// reachable returns an error if the whole backup location is unavailable. A missing format file alone is not an error.
 func (c *checker) reachable(ctx context.Context) error {
 	_, err := c.from.get(ctx, formatFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,8 +117,8 @@ func (w *backupRun) readBack() error {
 	return nil
 }
 
-// verifyJournal downloads the journal from the backup and verifies it by replay. If the data disk has no room for
-// that copy, it verifies the original, from whose pages the backup's hashes were computed.
+// verifyJournal downloads the journal from the backup and verifies it by replay. If the data disk has no room for that
+// copy, it verifies the original, since the backup's hashes were computed from the original's pages.
 func (w *backupRun) verifyJournal() error {
 	file := filepath.Join(w.conf.Dir, w.conf.Journal)
 	if dir := w.scratch.withRoom(w.journal.Size); dir != "" {

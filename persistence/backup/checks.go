@@ -26,7 +26,7 @@ type Checks struct {
 	Damaged func(rel string, err error)
 }
 
-// guards reports whether rel is a guarded plain file.
+// guards reports whether rel is a file, other than a database, for which c.Guarded is true.
 func (c *Checks) guards(rel string) bool { return filepath.Ext(rel) != ".db" && c.needs(rel) }
 
 func (c *Checks) needs(rel string) bool { return c != nil && c.Guarded(rel) }
@@ -41,7 +41,7 @@ func (d damage) Error() string { return d.rel + " is damaged: " + d.why.Error() 
 
 var errMissing = errors.New("it is missing")
 
-// report passes damage to c.Damaged, and returns it.
+// report calls c.Damaged for a damaged file, and returns the damage as an error.
 func (c *Checks) report(rel string, why error) error {
 	if c != nil {
 		c.Damaged(rel, damage{rel, why})
@@ -79,7 +79,7 @@ const (
 	scrubPause = 5 * time.Second
 )
 
-// scrubFiles verifies the guarded files in a loop until ctx is done, and sends the damaged ones on found.
+// scrubFiles verifies the guarded files in a loop until ctx is done, and sends the damaged ones on the channel.
 func (c *Checks) scrubFiles(ctx context.Context, dir string, found chan<- damage) {
 	began := time.Now()
 	visit := func(rel string, e fs.DirEntry, _ error) error {

@@ -19,8 +19,8 @@ import (
 // AnyLocation as [Config.LocationID] accepts any location that already holds backups.
 const AnyLocation = "*"
 
-// admit checks, without writing, that the location is the expected one and belongs to the
-// cluster. The format of a new location is zero.
+// admit checks, without writing, that the location is the expected one and belongs to the cluster. For a new location
+// it returns the zero format.
 func (s *storage) admit(ctx context.Context, cluster string, conf *Config) (format, error) {
 	id := conf.LocationID
 	f, err := s.format(ctx)
@@ -56,7 +56,7 @@ func (s *storage) admit(ctx context.Context, cluster string, conf *Config) (form
 func (s *storage) mustBeEmpty(ctx context.Context) error {
 	names, err := lists(ctx, s.raw)
 	if err == nil && len(names) > 0 {
-		if _, err = s.format(ctx); errors.Is(err, fs.ErrNotExist) { // unless a first backup has just finished
+		if _, err = s.format(ctx); errors.Is(err, fs.ErrNotExist) { // check again, in case a first backup has just finished
 			return entropy.Errorf(entropy.CodeConflict, "%s contains backups, but its file named format is missing", s.place).
 				WithHint("put the file back, or use a new, empty location; the backups can still be restored")
 		}
@@ -88,8 +88,7 @@ func (s *storage) claim(ctx context.Context, cluster string, conf *Config) (stri
 	return f.ID, s.raw.settle(ctx)
 }
 
-// checkPaths refuses a destination or key in a place that defeats the backup, and warns of
-// risky ones.
+// checkPaths rejects a destination or key file whose path would make the backup useless, and returns warnings for risky paths.
 func (c *Config) checkPaths() (warnings []string, err error) {
 	local := !strings.Contains(c.Place, "://") && c.Place != ""
 	switch {

@@ -26,7 +26,7 @@ import (
 // A page comes from the WAL if that has a committed version, and otherwise from the main file.
 type database struct {
 	conn  driver.Conn
-	main  *os.File // never closed; see keep
+	main  *os.File // never closed; see the function keep
 	wal   *os.File // nil if there is no WAL
 	head  [walHead]byte
 	page  int64

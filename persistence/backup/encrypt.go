@@ -96,8 +96,8 @@ type encrypted struct {
 	key *key
 }
 
-// rename encrypts or decrypts a blob's name, and leaves other names alone. The halves of a
-// SHA-256 do not repeat, so the block cipher needs no mode.
+// rename encrypts or decrypts a blob's name, and leaves other names alone. Each half of the SHA-256 is encrypted as
+// one block. Such blocks never repeat, so no cipher mode is needed.
 func rename(name string, crypt func(dst, src []byte)) string {
 	sum, err := hex.DecodeString(path.Base(name))
 	if err != nil || len(sum) != sha256.Size || name != blobName(hex.EncodeToString(sum)) {

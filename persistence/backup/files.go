@@ -36,7 +36,7 @@ func (c *Config) isFile(rel string, e fs.DirEntry) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// otherFiles returns the other files of the directory, and the symbolic links that it did not follow.
+// otherFiles returns the directory's files other than the main databases, and the symbolic links that it did not follow.
 func (c *Config) otherFiles() (files, links []string, err error) {
 	err = datadir.Walk(c.Dir, func(rel string, e fs.DirEntry, err error) error {
 		switch {

@@ -70,7 +70,7 @@ func TestLinkedStoreWithoutWatcher(t *testing.T) {
 	write(t, r.copied, "store/half"+fullCopySuffix, "left by a crash")
 	moveAndLink(t, r.dir, "store")
 	moveAndLink(t, r.copied, "store")
-	r.ship.scanned = true // as after a failure to watch
+	r.ship.scanned = true // simulate a failure to start the watcher
 	r.round()
 	r.has("store/log/0/a.stdout", "line")
 	r.has("store/half"+fullCopySuffix, "")

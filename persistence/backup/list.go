@@ -88,7 +88,7 @@ func nextName(at time.Time, lists []string) string {
 	return at.Format(stamp)
 }
 
-// marked is an error that also matches a sentinel, without showing its text.
+// marked is an error that also matches a sentinel error in errors.Is, without including the sentinel's text in its message.
 type marked struct {
 	error
 	mark error

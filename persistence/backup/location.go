@@ -68,7 +68,7 @@ type format struct {
 // storage is a location that may not contain backups yet.
 type storage struct {
 	place string
-	raw   target // for the format file and the locks
+	raw   target // unencrypted access, for the format file and the locks
 	key   *key   // nil if the location is not encrypted
 }
 
@@ -85,8 +85,8 @@ func (l Location) connect() (*storage, error) {
 	return s, err
 }
 
-// open returns the backups of an existing location, decrypted if it is encrypted. A stored
-// file that cannot be decrypted gives an error that matches errDamaged.
+// open returns a target for the backups in an existing location, which decrypts them if necessary. A stored file that
+// cannot be decrypted gives an error that matches errDamaged.
 func (l Location) open(ctx context.Context) (target, error) {
 	s, err := l.connect()
 	if err != nil {
@@ -103,7 +103,7 @@ func (s *storage) backups() target {
 	return encrypted{s.raw, s.key}
 }
 
-// mustExist refuses a location that has no backups, or that the key does not open.
+// mustExist refuses a location that has no backups, or for which the key is wrong.
 func (s *storage) mustExist(ctx context.Context) error {
 	_, err := s.format(ctx)
 	if !errors.Is(err, fs.ErrNotExist) {

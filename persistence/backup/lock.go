@@ -58,7 +58,7 @@ func lineageOf(info Info) lineage {
 	return lineage{info.ClusterID, entropy.Generation(pos.Epoch)}
 }
 
-// replaces reports whether a failover or restore has put l in the place of old.
+// replaces reports whether the data directory l has superseded the given one through a failover or restore.
 func (l lineage) replaces(old lineage) bool {
 	return l.Cluster == old.Cluster && l.Generation > old.Generation
 }
@@ -103,8 +103,8 @@ type lock struct {
 	name string // the current lock file
 }
 
-// withLock runs work while it holds and refreshes the location's lock. The context of work
-// ends if a refresh fails.
+// withLock calls the function work while holding and refreshing the location's lock. The function's context is
+// canceled if a refresh fails.
 func withLock(ctx context.Context, s *storage, of lineage, now func() time.Time, work func(context.Context, *lock) error) error {
 	host, _ := os.Hostname() // without a host name, hosts may break each other's locks, which is safe
 	l := &lock{in: s.raw, now: now, me: holder{process: thisProcess(), lineage: of, Host: host, ID: rand.Text()}}
@@ -205,8 +205,8 @@ func (l *lock) breakExpired(ctx context.Context, name string) (*holder, error) {
 	return nil, l.in.remove(ctx, name)
 }
 
-// refresh writes a new file before it looks for the old one, so it never revives a lock
-// that was broken.
+// refresh renews the lock. It writes a new lock file before checking that the old one still exists, so it never
+// reacquires a lock that another process has broken.
 func (l *lock) refresh(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

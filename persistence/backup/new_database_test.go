@@ -18,7 +18,7 @@ func (r *replica) newOutput(dir, statements string) *sql.DB {
 	return db
 }
 
-// hasOutput checks the number of rows in the standby's copy of that database.
+// hasOutput checks the number of rows in the standby's copy of the database created by newOutput.
 func (r *replica) hasOutput(want int) {
 	r.Helper()
 	db, err := sql.Open("sqlite3", "file:"+r.copied+"/store/output.db?immutable=1")

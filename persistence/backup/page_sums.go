@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-const pageSum = 8 // bytes of a page's SHA-256 that identify it
+const pageSum = 8 // the length of a page checksum in bytes: a truncated SHA-256
 
 func sumOf(page []byte) []byte {
 	sum := sha256.Sum256(page)
 	return sum[:pageSum]
 }
 
-// pageSize returns the page size in a database's header, or the smallest if that is invalid.
+// pageSize returns the page size in a database's header, or the minimum page size if that is invalid.
 func pageSize(header []byte) int64 { return int64(max(512, binary.BigEndian.Uint16(header[16:]))) }
 
 // pageSums holds a checksum for each replicated page of a database. SQLite has no page checksums, so this is the
@@ -27,7 +27,7 @@ type pageSums struct {
 	next int64  // the offset at which the scrub continues
 }
 
-// at returns the sum of the page at an offset, or nil.
+// at returns the checksum of the page at offset off, or nil if there is none.
 func (p *pageSums) at(off int64) []byte {
 	if i := off / p.page * pageSum; i+pageSum <= int64(len(p.sums)) {
 		return p.sums[i : i+pageSum]
@@ -44,7 +44,7 @@ func (p *pageSums) set(pages []byte, off, size int64) {
 	}
 }
 
-// check reads the page at an offset into buf, and compares it with its sum, if there is one.
+// check reads the page at offset off into buf and verifies its checksum. It does nothing if the checksum is unknown.
 func (p *pageSums) check(db io.ReaderAt, buf []byte, off int64) error {
 	want := p.at(off)
 	if want == nil || binary.BigEndian.Uint64(want) == 0 {

@@ -33,7 +33,7 @@ func prune(ctx context.Context, t target, l *lock, keep int) (removed int, err e
 			kept++
 		}
 	}
-	for _, name := range old { // lists first, so that no backup is left without its blobs
+	for _, name := range old { // remove the lists first, so that no listed backup lacks its blobs
 		if err := l.remove(ctx, t, name); err != nil {
 			return removed, err
 		}

@@ -33,8 +33,8 @@ type Receiver struct {
 	// Lazy leaves commits in the standby's log for up to a second, which saves most of their
 	// flushes. [Recover] and [Settle] apply the log.
 	Lazy bool
-	// Checks, if set, makes the receiver audit its copy and end when it finds damage. Have and
-	// Pages must then be those that the [Ship] was given.
+	// Checks, if set, makes the receiver audit its copy and stop when it finds damage. Have and Pages must then be those
+	// that the [Ship] was given.
 	Checks *Checks
 	Have   []Stamp
 	Pages  map[string][]byte
@@ -42,7 +42,7 @@ type Receiver struct {
 	inventory     inventory
 	betweenRounds bool // the last record was a commit
 	state         State
-	noted         time.Time // when state was last written
+	noted         time.Time // when the state file was last written
 	log           *pageLog
 	partial       string            // the plain file that is being sent whole
 	whole         map[string]string // received files awaiting their rename: final path to temporary path
@@ -50,10 +50,10 @@ type Receiver struct {
 	grown         map[string]record // files that were appended to
 	gone          []string
 	databases     map[string]bool // see standbyDatabases; nil before the first commit
-	waiting       int64           // total bytes of the files in whole
+	waiting       int64           // the total size of the files awaiting their rename
 }
 
-// From reads records until r or ctx ends.
+// From reads and stores replication records until r ends or ctx is done.
 func (s *Receiver) From(ctx context.Context, r io.Reader) (err error) {
 	state, err := Recover(s.Dir)
 	if err != nil {
@@ -322,7 +322,8 @@ func (s *Receiver) apply(c Commit) error {
 	return s.log.reset()
 }
 
-// noteDatabases lists the databases as of this commit, including any that were lost during the stream.
+// noteDatabases updates the file that lists the databases that the standby must have. A database that was lost during
+// the stream stays listed.
 func (s *Receiver) noteDatabases() error {
 	if s.databases == nil {
 		s.databases = make(map[string]bool)

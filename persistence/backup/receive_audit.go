@@ -58,7 +58,7 @@ func (s *Receiver) track(r record, in io.Reader) (io.Reader, error) {
 // auditFiles is the number of randomly chosen files that one audit checks.
 const auditFiles = 1000
 
-// audit compares a part of the directory with the inventory. The log must have been applied.
+// audit compares a part of the directory with the inventory. The redo log must have been applied.
 func (s *Receiver) audit(ctx context.Context) error {
 	v := &s.inventory
 	if time.Since(v.audited) < scrubInterval {

@@ -28,7 +28,7 @@ type pageLog struct {
 
 func newCRC() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-// createLog replaces the log, which must have been applied.
+// createLog creates an empty redo log. Any existing log is replaced, and so must have been applied.
 func createLog(dir string) (*pageLog, error) {
 	f, err := os.OpenFile(filepath.Join(dir, standbyLog), os.O_CREATE|os.O_WRONLY|os.O_TRUNC|os.O_APPEND, 0o600)
 	if err != nil {
@@ -76,8 +76,8 @@ func (l *pageLog) reset() error {
 	return errors.Join(l.file.Truncate(0), l.file.Sync())
 }
 
-// Recover applies the log of a standby that is not receiving, and returns its state; nil
-// if the directory is not a standby's.
+// Recover applies a standby's redo log and returns its state, or nil if dir is not a standby's directory. The standby
+// must not be receiving.
 func Recover(dir string) (*State, error) {
 	state, err := ReadState(dir)
 	if state == nil || err != nil {
@@ -146,7 +146,8 @@ func (db *loggedPages) writeTo(path string, log io.ReaderAt) error {
 	return errors.Join(f.Truncate(db.size), f.Sync(), f.Close())
 }
 
-// committed indexes a log up to its last intact commit. A power cut can leave anything after it.
+// committed indexes the pages in a redo log up to its last intact commit. After a power cut, the rest of the log may
+// be garbage.
 func committed(log io.Reader) (all map[string]*loggedPages, last *Commit, _ error) {
 	all = make(map[string]*loggedPages)
 	in, crc := bufio.NewReaderSize(log, 256<<10), newCRC()

@@ -50,7 +50,7 @@ type Damage struct {
 	Reason string `json:"reason"`
 }
 
-// Restore is [RestoreWith] for a location, the name of a backup and a directory.
+// Restore calls [RestoreWith] to restore the named backup from the location place into dir.
 func Restore(ctx context.Context, place, name, dir string) (info Info, err error) {
 	r, err := RestoreWith(ctx, RestoreConfig{Location: Location{Place: place}, Name: name, Dir: dir})
 	return r.Info, err
@@ -120,7 +120,7 @@ type restoring struct {
 	unpack *zstd.Decoder
 	sum    string // the hash of the cached blob; small files that share a blob are listed consecutively
 	blob   []byte
-	bad    map[string]string // why a blob is damaged, by its hash
+	bad    map[string]string // maps each damaged blob's hash to a description of the damage
 }
 
 func (w *restoring) run() (err error) {
@@ -196,7 +196,7 @@ func (w *restoring) copy(f *os.File, e *entry) (first string, err error) {
 		switch {
 		case err != nil:
 			return "", err
-		case damage != "" && i == 0 && e.Path == journalFile: // without its schema nothing can be salvaged
+		case damage != "" && i == 0 && e.Path == journalFile: // the journal's first piece has its schema, without which nothing can be salvaged
 			return "", entropy.Errorf(entropy.CodeConflict, "the backup's journal is damaged: %s", damage).
 				WithHint("choose another backup with --at; list them with: entropy backup ls %s", w.conf.Place)
 		case first == "":
@@ -260,7 +260,7 @@ func (w *restoring) load(sum string) error {
 	return nil
 }
 
-// reachable returns an error if the whole backup has gone: its disk was unmounted, or it was pruned.
+// reachable returns an error if the whole backup is unavailable, because its disk was unmounted, or it was pruned.
 func (w *restoring) reachable() error {
 	names, err := lists(w.ctx, w.from)
 	if err == nil && !slices.Contains(names, w.list) {

@@ -19,7 +19,7 @@ const (
 	journalFile   = "journal.db"
 	stagedJournal = journalFile + journal.RestoreSuffix
 	placeholder   = journal.RestorePlaceholder
-	lostAndFound  = "lost+found" // at the top of every ext4 file system
+	lostAndFound  = "lost+found" // a directory in the root of every ext4 file system
 )
 
 // CheckRestored returns an error if a restore into dir has started and not finished.
@@ -96,7 +96,7 @@ func (s *site) clear() error {
 	return err
 }
 
-// commit makes the files durable, and then lets a control plane start on them.
+// commit makes the files durable, and then replaces the placeholder with the real journal, so that a control plane can start.
 func (s *site) commit(ctx context.Context) error {
 	// SQLite may have left these beside the journal.
 	for _, suffix := range []string{"-wal", "-shm"} {

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// replica is a data directory with a counter in its journal, and a standby of it.
+// replica is a test fixture: a data directory whose journal holds a counter, and a standby that replicates it.
 type replica struct {
 	*testing.T
 	dir, copied string
@@ -70,7 +70,7 @@ func (r *replica) round() int {
 	return size
 }
 
-// has checks a file of the standby; "" means that it must be absent.
+// has checks the content of a file on the standby. If want is "", the file must not exist.
 func (r *replica) has(name, want string) {
 	r.Helper()
 	if got, _ := os.ReadFile(filepath.Join(r.copied, name)); string(got) != want {
@@ -92,7 +92,7 @@ func (r *replica) newest(dir string) (n int) {
 	return n
 }
 
-// proves P-7: a round has every file that was written before it, and removes those that are gone.
+// proves P-7: a replication round includes every file that was written before it, and removes those that are gone.
 func TestRoundHasItsFiles(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)

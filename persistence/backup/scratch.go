@@ -49,8 +49,8 @@ func openScratch(data string) *scratch {
 
 func (s *scratch) close() error { return os.RemoveAll(s.dir) }
 
-// withRoom returns the directory if a file of that size leaves the control plane ample
-// space, and "" otherwise.
+// withRoom returns the scratch directory if a file of the given size would still leave ample free space for the
+// control plane. Otherwise it returns "".
 func (s *scratch) withRoom(size int64) string {
 	const reserve = 1 << 30
 	if free, err := system.Free(s.data); err != nil || free < 2*size+reserve {

@@ -41,7 +41,7 @@ type ScrubResult struct {
 // DamagedBackup is a backup that cannot be restored in full.
 type DamagedBackup struct {
 	Name  string   `json:"name"`
-	Files []string `json:"files"` // the damaged ones; empty if the list of files is damaged
+	Files []string `json:"files"` // the damaged files; empty if the list of files itself is damaged
 }
 
 // Scrub reads every piece of every backup in a location and checks it against its hash. It

@@ -37,7 +37,7 @@ type record struct {
 type Commit struct {
 	Position string    `json:"position"` // the copied journal reaches at least this position
 	At       time.Time `json:"at"`       // by the clock of the control plane
-	// FilesAt equals At. Earlier releases sent files later than the journal that references them.
+	// FilesAt equals At. It exists because earlier releases sent files later than the journal that references them.
 	FilesAt time.Time `json:"files_at,omitzero"`
 	// Note is the argument of [Ship.Round]. It is not stored.
 	Note string `json:"note,omitempty"`
@@ -58,7 +58,7 @@ type Ship struct {
 	Have     []Stamp           // the plain files that the standby already has
 	Pages    map[string][]byte // the standby's [PageSums]; a database without an entry is sent in full
 	Position func() string     // returns the journal's current position
-	Every    time.Duration     // the interval between rounds in To; 0 means half a second
+	Every    time.Duration     // the interval between the rounds that [Ship.To] sends; 0 means half a second
 	Note     string            // attached to each commit that To sends
 	LogLimit int64             // the size in bytes at which a write-ahead log is reset; 0 means 32 MiB
 	// Files is ignored.
@@ -149,7 +149,7 @@ func (s *Ship) Close() (err error) {
 func (s *Ship) Round(ctx context.Context, note string) error {
 	now := s.Now().UTC()
 	commit := Commit{Position: s.Position(), At: now, FilesAt: now, Note: note}
-	gone, err := s.removed() // first, so that this round's journal no longer references these files
+	gone, err := s.removed() // list these first, so that this round's journal no longer references them
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// transfer is a large file that is sent a few pieces in each round.
+// transfer is a large file that is sent over several rounds, a few pieces at a time.
 type transfer struct {
 	file *os.File
 	next record

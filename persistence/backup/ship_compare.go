@@ -7,7 +7,7 @@ import (
 	"errors"
 )
 
-// compare sends the pages that differ from the standby's, or all if it has none. Unless the
+// compare sends the pages that differ from the standby's, or all pages if the standby has no copy. Unless the
 // write-ahead log explains every difference, the database must pass verification first.
 func (s *Ship) compare(ctx context.Context, t *tail, path, rel string) error {
 	theirs := &pageSums{sums: s.Pages[rel]}
@@ -89,8 +89,8 @@ func (t *tail) differences(theirs *pageSums) (differ []int64) {
 	return differ
 }
 
-// explains reports whether commits in the write-ahead log, which has checksums, lead from the
-// standby's version of each differing page to the current one.
+// explains reports whether every differing page is accounted for by commits in the write-ahead log that changed it
+// from the standby's version. The log has checksums, so such differences are not damage.
 func (t *tail) explains(differ []int64, theirs *pageSums) bool {
 	frame := make([]byte, frameHead+t.page)
 	open := make(map[int64]bool)

@@ -22,10 +22,10 @@ type tail struct {
 	*database             // the snapshot last sent; nil before the first
 	spare     driver.Conn // the previous snapshot's connection, reused because opening one costs more than a round
 	tried     int64       // the WAL's length at the last attempt to reset it
-	released  version     // the version last sent of a database that is not in WAL mode
+	released  version     // for a database that is not in WAL mode, the version last sent
 	sums      *pageSums   // page checksums of the snapshot last sent
 	shm       *os.File    // the -shm file, or nil; like the main file, it is never closed
-	index     walIndex    // at the last check
+	index     walIndex    // the WAL index header at the last check
 }
 
 // version identifies the content of a database that is not in WAL mode: each commit changes its header.
@@ -36,12 +36,12 @@ type version struct {
 
 func versionOf(file *os.File) version {
 	v := version{file: file}
-	_, _ = file.ReadAt(v.header[:], 0) // an unreadable header matches none that was sent
+	_, _ = file.ReadAt(v.header[:], 0) // an unreadable header simply counts as changed
 	return v
 }
 
-// releaseUnlessWAL ends the read transaction on a database that is not in WAL mode, such as a new
-// one. There a reader blocks all writers, including the one that would turn WAL mode on.
+// releaseUnlessWAL ends the read transaction on a database that is not in WAL mode, such as a new one. In such a
+// database, a reader blocks all writers, including the one that would turn WAL mode on.
 func (t *tail) releaseUnlessWAL() error {
 	const readVersion, wal = 19, 2 // see https://sqlite.org/fileformat2.html#file_format_version_numbers
 	sent := versionOf(t.main)
@@ -87,7 +87,7 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 	}
 	if t.database == nil || t.main != file { // the database is new or was replaced
 		if is, err := isDatabase(path); err != nil || !is && rel != s.Journal && (len(s.Pages[rel]) <= pageSum || !s.Checks.needs(rel)) {
-			return errors.Join(err, t.close()) // it is being created
+			return errors.Join(err, t.close()) // the database is still being created
 		}
 		if err := errors.Join(t.close(), s.compare(ctx, t, path, rel)); err != nil {
 			return err
@@ -196,14 +196,14 @@ func PageSums(dir string) (map[string][]byte, error) {
 	sums := make(map[string][]byte)
 	return sums, eachFile(dir, ".db", func(rel string) error {
 		f, err := os.Open(filepath.Join(dir, rel))
-		if errors.Is(err, fs.ErrPermission) { // it is sent whole, if the control plane has it
+		if errors.Is(err, fs.ErrPermission) { // the database is then sent in full, if the control plane has it
 			return nil
 		} else if err != nil {
 			return err
 		}
 		defer f.Close() //nolint:errcheck // it was only read
 		var head [18]byte
-		_, _ = f.ReadAt(head[:], 0) // with a wrong page size no sum matches
+		_, _ = f.ReadAt(head[:], 0) // on error the page size may be wrong, so no checksum matches and all pages are sent
 		page := make([]byte, pageSize(head[:]))
 		for {
 			if _, err := io.ReadFull(f, page); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {

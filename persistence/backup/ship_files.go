@@ -101,7 +101,7 @@ func (s *Ship) removed() (gone []string, err error) {
 	return gone, err
 }
 
-// expand replaces a directory that was moved away by the files that it had.
+// expand replaces the entry in s.changed for a directory that was moved away with entries for the files that it contained.
 func (s *Ship) expand(dir string) {
 	delete(s.changed, dir)
 	for rel := range s.have {
@@ -137,7 +137,7 @@ func (s *Ship) sendFiles(ctx context.Context, conf *Config, gone []string) error
 			return err
 		}
 	}
-	// Small output moves from files into a database, so the databases are read last.
+	// Read the databases last, because small logs may move from files into a database meanwhile.
 	for rel := range s.tails {
 		if conf.isMain(rel) {
 			continue
@@ -177,7 +177,7 @@ func (s *Ship) sendFile(ctx context.Context, rel string, info fs.FileInfo, writt
 		s.guard.withheld[rel] = errors.New("it is shorter than the standby's copy")
 		return nil
 	}
-	if !there || !immutable || old.Size != info.Size() || s.guard.withheld[rel] != nil { // otherwise only the time is sent
+	if !there || !immutable || old.Size != info.Size() || s.guard.withheld[rel] != nil { // otherwise only the mtime is sent
 		if sound, err := s.maySend(ctx, rel); !sound {
 			return err
 		}

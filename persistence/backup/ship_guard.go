@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// guard is the state of a ship's [Checks].
+// guard holds the state that a [Ship] needs to run its [Checks].
 type guard struct {
 	ctx      context.Context // the context of background work
 	stop     context.CancelFunc
@@ -119,7 +119,8 @@ func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []
 	return confirmed, v.err
 }
 
-// ignores reports whether an error is about a stray file that the control plane cannot use either.
+// ignores reports whether err is a permission error for an unguarded file. The control plane cannot use such a file
+// either, so it need not be replicated.
 func (s *Ship) ignores(rel string, err error) bool {
 	return errors.Is(err, fs.ErrPermission) && s.Checks != nil && !s.Checks.Guarded(rel)
 }
@@ -151,7 +152,7 @@ func (s *Ship) maySend(ctx context.Context, rel string) (bool, error) {
 	return why == nil, nil
 }
 
-// audit scrubs some pages, and reports the withheld files.
+// audit verifies the next few database pages, and reports the damaged or lost files that are withheld from replication.
 func (s *Ship) audit() error {
 	g := &s.guard
 	select {

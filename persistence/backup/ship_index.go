@@ -26,8 +26,8 @@ func readIndex(shm *os.File) walIndex {
 
 func (t *tail) frameEnd(frames int64) int64 { return walHead + frames*(frameHead+t.page) }
 
-// checkLog compares the scanned log with the index from before the scan. A scan ends at a damaged
-// frame, while SQLite goes on committing after it.
+// checkLog detects a damaged WAL by comparing the scan's result with the WAL index read before the scan. The scan
+// stops at a damaged frame, whereas SQLite keeps committing after it.
 func (t *tail) checkLog(before walIndex) error {
 	if before.frames == 0 {
 		return nil

@@ -50,7 +50,7 @@ func ReadState(dir string) (*State, error) {
 	return s, err
 }
 
-// Stamps returns the plain files of a standby, so that they are not sent again.
+// Stamps returns the stamps of a standby's files other than databases, so that those files are not sent again.
 func Stamps(dir string) (all []Stamp, err error) {
 	err = datadir.Walk(dir, func(rel string, e fs.DirEntry, err error) error {
 		own := strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile
@@ -64,7 +64,7 @@ func Stamps(dir string) (all []Stamp, err error) {
 			return nil
 		}
 		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) { // a temporary file
+		if errors.Is(err, fs.ErrNotExist) { // a temporary file was removed meanwhile
 			return nil
 		}
 		if err == nil {
@@ -75,7 +75,8 @@ func Stamps(dir string) (all []Stamp, err error) {
 	return all, err
 }
 
-// unfinished reports whether a standby must discard a file. Earlier releases sent rollback journals.
+// unfinished reports whether a standby must discard a file: a partly received one, or a rollback journal sent by an
+// earlier release.
 func unfinished(name string) bool {
 	return strings.HasSuffix(name, fullCopySuffix) || strings.HasSuffix(name, aheadSuffix) || strings.HasSuffix(name, ".db"+rollbackSuffix)
 }

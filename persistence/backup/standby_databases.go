@@ -10,11 +10,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// standbyDatabases lists the databases that a standby must have to take over. A control plane
-// would replace a lost one with an empty one. Earlier releases write no list.
+// standbyDatabases is the file that lists the databases that a standby must have to take over. A control plane would
+// replace a lost database with an empty one. Earlier releases write no list.
 const standbyDatabases = "standby.databases"
 
-// listDatabases adds a directory's databases to known, removes the paths that are gone, and writes the list.
+// listDatabases adds the databases in dir to the set known, removes the deleted paths from it, and writes the result
+// to the standbyDatabases file.
 func listDatabases(dir string, known map[string]bool, gone []string) error {
 	if err := eachFile(dir, ".db", func(rel string) error { known[rel] = true; return nil }); err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// proves P-7: a standby that has lost a database takes over only after one of the remedies.
+// proves P-7: a standby that has lost a database refuses to take over until one of the suggested fixes is applied.
 func TestStandbyLosesDatabase(t *testing.T) {
 	t.Parallel()
 	for name, remedy := range map[string]func(*replica){

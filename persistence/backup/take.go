@@ -73,7 +73,8 @@ type Findings struct {
 	// DamagedFiles no longer match their hash in the data directory. The backup has the
 	// previous backup's copy of each, unless it is also in Omitted.
 	DamagedFiles []string `json:"damaged_files,omitempty"`
-	// MissingFiles should be in the data directory and are not. They are kept like DamagedFiles.
+	// MissingFiles should be in the data directory and are not. As with DamagedFiles, the backup uses the previous
+	// backup's copies.
 	MissingFiles []string `json:"missing_files,omitempty"`
 	// RepairedFiles were damaged or missing until [Config.Repair] put them back.
 	RepairedFiles []string `json:"repaired_files,omitempty"`
@@ -90,8 +91,8 @@ const (
 	packed        = 1 << 20 // smaller files share blobs
 )
 
-// Take makes a backup under the location's lock. It reads every piece back and replays the
-// journal before it lists the backup, and removes older backups only after that.
+// Take makes a backup under the location's lock. It reads every piece back and replays the journal before it publishes
+// the backup, and removes older backups only after that.
 func Take(ctx context.Context, conf Config) (r Result, err error) {
 	r.Findings = new(Findings)
 	if conf.Now == nil {
@@ -114,7 +115,7 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 		return r, err
 	}
 	r.Place = conf.Place
-	before, err := s.admit(ctx, r.ClusterID, &conf) // before the lock creates a directory
+	before, err := s.admit(ctx, r.ClusterID, &conf) // check first, because taking the lock creates a directory
 	if err != nil {
 		return r, err
 	}
@@ -158,7 +159,7 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
-	// A process that broke the lock earlier may have removed this backup's blobs. A later one will see its list.
+	// A process that has already broken the lock may have removed this backup's blobs. One that breaks it later will see the backup's list.
 	if err := l.confirm(ctx); err != nil {
 		return err
 	}
@@ -198,8 +199,8 @@ type backupRun struct {
 	to     target
 	result *Result
 	before map[string]*entry // the files of the last backup
-	stored map[string]bool   // by name: the blobs that were there at the start, intact or not
-	added  map[string]bool   // by hash: the blobs that this backup has written
+	stored map[string]bool   // the names of the blobs that existed at the start, intact or not
+	added  map[string]bool   // the hashes of the blobs that this backup has written
 
 	check   *checker
 	scratch *scratch

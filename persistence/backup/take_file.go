@@ -50,8 +50,8 @@ func (w *backupRun) file(rel string) error {
 	return w.pieces(e, f, filePiece)
 }
 
-// reuse lists the previous backup's copy of an unchanged or corrupted file, if that copy is intact. It reports
-// whether the file needs no further handling.
+// reuse adds the previous backup's copy of an unchanged or corrupted file to the new backup, if that copy is intact.
+// It reports whether the file needs no further handling.
 func (w *backupRun) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
 	bad, err := hashMismatch(w.ctx, e.Path, f, e.Size)
 	if err != nil {
@@ -107,7 +107,7 @@ func (w *backupRun) database(name, rel string) (err error) {
 	return w.pieces(&entry{Path: rel, Mode: 0o600, Size: d.size, Database: true}, d, databasePiece)
 }
 
-// pieces stores a file in blobs of its own.
+// pieces splits a file into pieces and stores each as a separate blob.
 func (w *backupRun) pieces(e *entry, r io.ReaderAt, size int64) error {
 	buf := make([]byte, min(size, e.Size))
 	for off := int64(0); off < e.Size; {

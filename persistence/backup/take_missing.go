@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
-// keepMissing lists the previous backup's copy of each file that the data directory has lost. Otherwise the last
-// copy would be deleted along with the older backups.
+// keepMissing carries over the previous backup's copy of each file that the data directory has lost. Otherwise the
+// last copy would be deleted along with the older backups.
 func (w *backupRun) keepMissing() error {
 	gone := maps.Clone(w.before)
 	maps.DeleteFunc(gone, func(path string, e *entry) bool { return e.omitted || slices.Contains(w.result.Omitted, path) })

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// proves P-4 (upgrades): Result is comparable, as in 38b9197, and its JSON is flat.
+// proves P-4 (upgrades): Result is comparable, as it was in the release at commit 38b9197, and its JSON is flat.
 func TestResultIsComparable(t *testing.T) {
 	t.Parallel()
 	r := Result{Findings: &Findings{Warnings: []string{"w"}}}
@@ -73,7 +73,7 @@ func TestInterruptedSweep(t *testing.T) {
 // proves P-4: of two contenders that see each other, the one with the lower ID gets the lock.
 func TestLockTie(t *testing.T) {
 	t.Parallel()
-	for id, want := range map[string]error{"0": ErrLocked, "~": nil} { // below and above all real IDs
+	for id, want := range map[string]error{"0": ErrLocked, "~": nil} { // these IDs sort before and after all real ones
 		place, looks := directory(t.TempDir()), 0
 		rival, _ := json.Marshal(holder{Host: "elsewhere", ID: id, At: time.Now(), Waiting: true})
 		write(t, string(place), "lock/rival", string(rival))

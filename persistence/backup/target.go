@@ -35,7 +35,7 @@ func openTarget(place string) (target, error) {
 	return directory(abs), err
 }
 
-// directory keeps backups in a directory.
+// directory is a target that stores backups in a file system directory.
 type directory string
 
 func (d directory) path(name string) string {

@@ -209,7 +209,7 @@ func TestBadBackupReplacesNothing(t *testing.T) {
 	wantScrub(t, l, "", 1, 0, 0)
 }
 
-// proves P-4: a file that rots in the data directory is reported, and its good copy is kept.
+// proves P-4: a file that is corrupted in the data directory is reported, and its good copy is kept.
 func TestRotInTheDataDirectory(t *testing.T) {
 	t.Parallel()
 	dir, place := dataDir(t), t.TempDir()

@@ -80,8 +80,7 @@ func kuzu(t *testing.T) string {
 	return dir
 }
 
-// unpack checks a package against its hash and takes the engine and its binding out
-// of it.
+// unpack verifies an npm package against its hash, and extracts the engine and its binding.
 func unpack(file, dir, engine string) error {
 	in, err := os.Open(file)
 	if err != nil {
@@ -235,7 +234,7 @@ func TestCypherIsExecuted(t *testing.T) {
 	}
 }
 
-// differ reports the first row after a write that is not what it should be.
+// differ reports the first row that differs from the expected one after the given write.
 func differ(t *testing.T, write int, rows, want []map[string]any) {
 	t.Helper()
 	if len(rows) != len(want) {

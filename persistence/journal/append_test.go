@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// verified closes the journal and checks all of it.
+// verified closes the journal, runs a full verification, and returns the report.
 func verified(tb testing.TB, j *Journal) Report {
 	tb.Helper()
 	if err := j.Close(); err != nil {
@@ -181,12 +181,12 @@ func TestASecondLiveLeaseIsRefusedByTheTable(t *testing.T) {
 	k := newTracker("j")
 	must(t, j, k.submit(t, spec()))
 	must(t, j, k.assign(t, "w1", 1))
-	// A broken actor that forgets the lease: it believes that the job is pending.
+	// Simulate a buggy actor that has forgotten the lease and believes that the job is pending.
 	amnesia := &tracker{job: k.job.Clone(), now: k.now}
 	amnesia.job.State, amnesia.job.Lease = entropy.Pending, nil
 	_, err := j.Append(context.Background(), amnesia.assign(t, "w2", 1))
 	wantCode(t, err, entropy.CodeConflict)
-	// A broken actor that gives two jobs the same assignment ID.
+	// Simulate a buggy actor that gives two jobs the same assignment ID.
 	other := newTracker("other")
 	must(t, j, other.submit(t, spec()))
 	_, err = j.Append(context.Background(), other.change(t, entropy.Assign{AssignmentID: k.lease().AssignmentID, WorkerID: "w2", Incarnation: 1, ClaimSeq: 9, TTL: time.Second}))

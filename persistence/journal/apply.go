@@ -14,7 +14,7 @@ type netChange struct {
 	last     *entry
 }
 
-// project writes the derived tables.
+// project updates the tables that are derived from a batch's events.
 func (t *tx) project(batch []*request) error {
 	nets := make(map[int64]*netChange, len(batch)) // by the entity's number
 	leases := leaseRows{w: t.w}
@@ -111,7 +111,7 @@ func (n *netChange) continues(before *netChange) bool {
 		a.version == b.version && a.state == b.state && a.same == b.same && (a.same || a.schedulingColumns == b.schedulingColumns)
 }
 
-// updateRun applies first's change to count consecutive rows.
+// updateRun applies the same change to a run of consecutive job rows, given the first row's change and the number of rows.
 func (t *tx) updateRun(first *netChange, count int64) (err error) {
 	var changed int64
 	if row, no := first.last.job, first.last.no; row.same {

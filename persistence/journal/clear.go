@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// clear removes the expired entities that have no events left: first the given units, in order, and then the jobs
-// and actions whose last event was removed by an earlier cut.
+// clear removes the expired entities that have no events left: first the given units (groups that must be removed
+// together), in order, and then the jobs and actions whose last event was removed by an earlier cut.
 func (j *Journal) clear(ctx context.Context, c *Cut, units [][]int64, report *CutReport) error {
 	err := j.with(ctx, func(conn *conn) error {
 		return conn.each(ctx, "SELECT no FROM base", nil, func(row []driver.Value) error {
@@ -60,7 +60,7 @@ func (j *Journal) clearSome(ctx context.Context, c *Cut, numbers []int64, report
 	return retry.Sleep(ctx, time.Since(began))
 }
 
-// removePiece removes the files of the jobs in gone, and then commits the piece's deletions.
+// removePiece deletes the files of the jobs being removed, and then commits p, one transaction of a cut.
 func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cutEntity) error {
 	usage, err := j.usageOf(ctx, gone)
 	if err != nil {
@@ -96,12 +96,12 @@ func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cut
 	})
 }
 
-// ErrNewDependent stops a cut that is about to remove the dependency of a job submitted since
-// it began. The next cut keeps that dependency and removes the rest.
+// ErrNewDependent stops a cut that is about to remove the dependency of a job submitted after the cut began. The next
+// cut keeps that dependency and removes the rest.
 var ErrNewDependent = errors.New("a job submitted during the prune depends on an expired job")
 
-// checkDependents returns ErrNewDependent if a retained job that has not succeeded depends on an entity in gone.
-// [Journal.Narrow] has already applied this rule, so only a newer job can violate it.
+// checkDependents returns ErrNewDependent if a retained job that has not succeeded depends on one of the entities
+// being removed. [Journal.Narrow] has already applied this rule, so only a newer job can violate it.
 func checkDependents(ctx context.Context, c *conn, gone []*cutEntity) error {
 	var ids []string
 	goes := make(map[int64]bool, len(gone))
@@ -131,7 +131,7 @@ func leftover(ctx context.Context, c *conn, no int64) (*cutEntity, error) {
 	if err != nil {
 		return nil, err
 	}
-	if row == nil { // a late result has arrived since
+	if row == nil { // the job has received a late result meanwhile
 		return nil, entropy.Errorf(entropy.CodeConflict, "an expired job received a new event while it was being pruned").WithHint("run entropy prune again")
 	}
 	l := &cutEntity{no: no, name: str(row[0]), version: uint64(num(row[1]))}

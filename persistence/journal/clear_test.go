@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// cutOfAll returns a cut of every finished job and every array. It first adds batches, because
-// a cut spares the newest ones.
+// cutOfAll returns a cut of every finished job and every array. It first adds batches, because a cut never removes the
+// newest batches.
 func cutOfAll(t *testing.T, j *Journal) Cut {
 	t.Helper()
 	for range tailBatches + 2 {

@@ -36,7 +36,7 @@ type Cut struct {
 	// ArchiveEvents is about how many events are archived before any is removed; 0 means 500,000.
 	ArchiveEvents uint64
 
-	mostAtOnce int // replaces the constant in tests
+	mostAtOnce int // overrides the constant mostAtOnce in tests
 }
 
 // CutReport summarizes the events and entities that a cut removed.
@@ -114,7 +114,7 @@ type cutEntity struct {
 	name    string
 	version uint64 // the version of its last removed event
 	events  []entropy.Event
-	keep    *baseRow     // its new base state; nil if the entity is removed
+	keep    *baseRow     // the state from which its replay will start; nil if the entity is removed
 	record  string       // a job's new job_record, if it needs one
 	job     *entropy.Job // set for a job that is removed
 }
@@ -125,7 +125,7 @@ type baseRow struct {
 	crc     int64
 }
 
-// step removes some batches, but none that ends after upto.
+// step removes the oldest few batches of events in one transaction. It removes no batch that ends after the seq upto.
 func (j *Journal) step(ctx context.Context, c *Cut, upto uint64, report *CutReport) error {
 	began := time.Now()
 	var p *piece
@@ -168,7 +168,7 @@ func (r *CutReport) add(gone []*cutEntity) {
 	}
 }
 
-// files passes the jobs in gone to c.Files.
+// files passes the jobs that are being removed to c.Files.
 func (c *Cut) files(gone []*cutEntity) error {
 	var jobs []*entropy.Job
 	for _, l := range gone {

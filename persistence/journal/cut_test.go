@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// many writes jobs with random lifecycles, both sequential and interleaved.
+// many is a test generator that writes jobs with random lifecycles, both sequential and interleaved.
 type many struct {
 	j     *Journal
 	r     *rand.Rand

@@ -21,7 +21,7 @@ type request struct {
 	liveness string // the liveness record to store, if any
 
 	state status
-	then  func(error) // called when err and first are final
+	then  func(error) // called once the fields err and first have their final values
 	err   error
 }
 
@@ -39,9 +39,9 @@ type entry struct {
 
 // eventRow is a row of the table event, without its seq.
 type eventRow struct {
-	body   []byte            // packed
+	body   []byte            // in the packed encoding; see pack
 	crc    uint32            // CRC-32C over the canonical row, without its seq
-	digest [sha256.Size]byte // SHA-256 of the same
+	digest [sha256.Size]byte // SHA-256 of the same bytes
 }
 
 // docRow is a row of the table doc.
@@ -52,7 +52,7 @@ type docRow struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// prepare checks and encodes an append. Buffers holds scratch space, as *[]byte.
+// prepare checks and encodes an append. The pool provides scratch buffers of type *[]byte.
 func (r *request) prepare(buffers *sync.Pool) error {
 	buf, ok := buffers.Get().(*[]byte)
 	if !ok {
@@ -79,7 +79,7 @@ func (r *request) prepare(buffers *sync.Pool) error {
 	return nil
 }
 
-// encode makes the rows of a change, with buf for scratch space.
+// encode builds the table rows for a change, using buf as scratch space.
 func (e *entry) encode(buf *[]byte) error {
 	c := &e.change
 	if len(c.Events) == 0 && c.Operation == nil {
@@ -105,7 +105,7 @@ func (e *entry) encode(buf *[]byte) error {
 	return e.encodeState()
 }
 
-// encodeState makes the derived rows from the state after the events.
+// encodeState builds the rows of the derived tables from the entity's state after the change.
 func (e *entry) encodeState() (err error) {
 	c := &e.change
 	var entity string
@@ -165,14 +165,14 @@ func appendHead(b []byte, entity string, version uint64, typ string) []byte {
 	return append(b, typ...)
 }
 
-// sealCRC completes a row's checksum with its seq.
+// sealCRC extends an event row's CRC with its seq, giving the checksum that is stored.
 func sealCRC(crc uint32, seq uint64) uint32 {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], seq)
 	return crc32.Update(crc, castagnoli, b[:])
 }
 
-// chain is the running hash of the seals.
+// chain is a batch's seal: a hash of the batch and of the previous seal.
 type chain [sha256.Size]byte
 
 // genesis returns the initial value of the seal chain, which is unique to each cluster.

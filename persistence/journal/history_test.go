@@ -13,8 +13,8 @@ var (
 	historyEvents = flag.Uint64("events", 100_000, "how many events BenchmarkHistory leaves in it")
 )
 
-// BenchmarkHistory fills a journal with jobs that have succeeded, 250 side by side.
-// scripts/long-history measures a control plane on the result. Run it with -benchtime=1x.
+// BenchmarkHistory fills a journal with jobs that have succeeded, running 250 at a time. scripts/long-history measures
+// a control plane on the result. Run it with -benchtime=1x.
 func BenchmarkHistory(b *testing.B) {
 	j := open(b, Config{Path: *historyFile, unsafe: true})
 	submit := submitCmd(entropy.JobSpec{Command: []string{"true"}})

@@ -33,7 +33,7 @@ type stored struct {
 	id       string
 	version  uint64
 	spec     string
-	recorded uint64 // version of the record, 0 without one
+	recorded uint64 // the job's version in the record; 0 if there is no record
 	record   string
 
 	omitEnv bool   // load need not decode the environment variables
@@ -61,7 +61,7 @@ func storedJob(ctx context.Context, c *conn, no int64) (*stored, error) {
 	return &s, nil
 }
 
-// recordedJob returns the job as of its record.
+// recordedJob decodes the job's stored record (snapshot), without applying later events.
 func (s *stored) recordedJob() (*entropy.Job, error) {
 	if s.record == "" {
 		return &entropy.Job{ID: entropy.JobID(s.id)}, nil

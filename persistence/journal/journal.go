@@ -29,14 +29,14 @@ type Journal struct {
 	seq      atomic.Uint64 // the seq of the last durable event
 	readOnly atomic.Bool
 	stats    counters
-	buffers  sync.Pool // see prepare
+	buffers  sync.Pool // scratch buffers for request.prepare
 
 	chores     chan *chore
 	barrierErr error // the error from Config.Barrier; used only by the committer
 
 	fatal chan struct{} // closed when the journal can no longer be trusted
 	mu    sync.Mutex
-	err   error // why fatal was closed
+	err   error // the error that closed the channel fatal
 
 	closing sync.Once
 	quit    chan struct{} // Close was called
@@ -212,7 +212,7 @@ func (j *Journal) pause() {
 	}
 }
 
-// commitBatch writes a batch, informs the taps and releases the callers.
+// commitBatch writes a batch, calls the functions registered with Tap, and unblocks the waiting callers.
 func (j *Journal) commitBatch(batch []*request) {
 	if err := j.Err(); err != nil { // the journal failed while these appends were queued
 		release(batch, unavailable(err))
@@ -245,7 +245,7 @@ func (j *Journal) commitBatch(batch []*request) {
 	release(batch, nil)
 }
 
-// notifyTaps fills in the positions and calls the taps.
+// notifyTaps sets the positions of a batch's events and calls the functions registered with Tap.
 func (j *Journal) notifyTaps(batch []*request) {
 	changes := j.changes[:0]
 	for _, r := range batch {

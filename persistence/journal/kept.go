@@ -12,8 +12,8 @@ const (
 	keptTables  = " FROM kept_event v CROSS JOIN entity n ON n.no = v.entity "
 )
 
-// keepEvents copies a piece's events to kept_event if they belong to a surviving job, array or action. It skips
-// other entities, such as workers, which never end and whose events would therefore be kept forever.
+// keepEvents copies the events that p removes to kept_event if they belong to a surviving job, array or action. It
+// skips other entities, such as workers, which never end and whose events would therefore be kept forever.
 func (w *writer) keepEvents(p *piece) error {
 	for _, no := range p.order {
 		l := p.lives[no]

@@ -15,12 +15,12 @@ import (
 
 var epoch0 = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// spec is an ordinary small job.
+// spec returns the spec of a small, ordinary job.
 func spec() entropy.JobSpec {
 	return entropy.JobSpec{Name: "hash", Command: []string{"/usr/bin/sha256sum", "input.tar"}, Artifacts: []string{"*.sum"}}
 }
 
-// tracker follows one job through its life.
+// tracker holds one test job's current state, and builds the changes that advance it.
 type tracker struct {
 	job *entropy.Job
 	now time.Time
@@ -100,7 +100,7 @@ func (k *tracker) requeue(tb testing.TB) entropy.Change {
 	return k.change(tb, entropy.Wake{})
 }
 
-// register makes a worker.
+// register returns the change that registers a worker, and the resulting worker.
 func register(tb testing.TB, id string) (entropy.Change, *entropy.Worker) {
 	tb.Helper()
 	w := &entropy.Worker{ID: entropy.WorkerID(id)}

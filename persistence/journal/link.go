@@ -17,7 +17,7 @@ const (
 	linkArray = "array" // the job is a member of the target
 
 	linkParent   = "parent"   // the target submitted the job
-	linkAncestor = "ancestor" // the target is an actor above the job
+	linkAncestor = "ancestor" // the target is an actor that is an ancestor of the job
 )
 
 // link is a row of the table job_link, without the ordinal of the job that has it.

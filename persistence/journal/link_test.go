@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// layOut returns the changes that make an array and its members.
+// layOut returns the changes that create an array and its members.
 func layOut(t *testing.T, id entropy.JobID, n int, s entropy.JobSpec) ([]entropy.Change, []*tracker) {
 	t.Helper()
 	g, err := entropy.NewGroup([]entropy.Submission{{ID: id, Spec: s, Array: &entropy.ArraySpec{Last: n - 1}}}, "admin:t", epoch0)
@@ -157,7 +157,7 @@ func TestVerifyFindsBrokenLinks(t *testing.T) {
 	}
 }
 
-// proves J-10: an array of MaxArray members is accepted in one append, in time.
+// proves J-10: an array of MaxArray members is accepted in one append, within the time limit.
 func TestLargestArray(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	t.Parallel()

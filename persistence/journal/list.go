@@ -75,7 +75,7 @@ func loadPage(ctx context.Context, c *conn, f *entropy.JobFilter, rows []stored)
 	return jobs, nil
 }
 
-// parseCursor returns the ordinal that the page must stay below.
+// parseCursor decodes a page cursor into an exclusive upper bound on the page's ordinals.
 func parseCursor(s string) (int64, error) {
 	if s == "" {
 		return 1<<63 - 1, nil

@@ -14,7 +14,7 @@ import (
 type Liveness struct {
 	Listening time.Duration                      `json:"listening"`      // total time for which the control plane was receiving heartbeats
 	Heard     map[entropy.WorkerID]time.Duration `json:"heard"`          // each worker's last contact, on the Listening clock
-	Seen      map[entropy.WorkerID]time.Time     `json:"seen,omitempty"` // the same by the wall clock
+	Seen      map[entropy.WorkerID]time.Time     `json:"seen,omitempty"` // each worker's last contact, by the wall clock
 	Away      []entropy.Absence                  `json:"away,omitempty"` // the control plane's outages, oldest first
 	SavedAt   time.Time                          `json:"-"`              // wall clock, set by SaveLiveness
 

@@ -9,9 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A restored or promoted journal cannot know which job numbers the lost history gave out
-// after the copy was made. It skips numberJump of them, plus numbersPerSecond for each second
-// since the copy was last written. The second term also separates two restores of one backup.
+// A restored or promoted journal cannot know which job numbers the original journal assigned after the copy was made.
+// It skips numberJump of them, plus numbersPerSecond for each second since the copy was last written. The second term
+// also separates two restores of one backup.
 const (
 	numberJump       = 1_000_000
 	numbersPerSecond = 100
@@ -42,7 +42,7 @@ func (r *Reader) Numbered(ctx context.Context, number uint64) (id entropy.JobID,
 	return id, err
 }
 
-// NumericIDs returns the numbers from first to last that are the ID of a job or an array.
+// NumericIDs returns the numbers in the range [first, last] that are in use as the ID of a job or array.
 func (r *Reader) NumericIDs(ctx context.Context, first, last uint64) (ids []uint64, err error) {
 	const sql = `WITH RECURSIVE x(n) AS (SELECT ?1 UNION ALL SELECT n + 1 FROM x WHERE n < ?2)
 		SELECT n FROM x WHERE EXISTS (SELECT 1 FROM entity WHERE name = 'job:' || n) OR EXISTS (SELECT 1 FROM entity WHERE name = 'array:' || n)`
@@ -60,7 +60,7 @@ func (r *Reader) NumericIDs(ctx context.Context, first, last uint64) (ids []uint
 	return ids, err
 }
 
-// raiseFloor marks all job numbers as used, up to the highest known one plus skip.
+// raiseFloor marks all job numbers as used, up to the highest known number plus the given margin.
 func (w *writer) raiseFloor(ctx context.Context, skip int64) error {
 	numbered, err1 := w.numberIn(ctx, "job_number", "max(number)")
 	floor, err2 := w.number(ctx, "SELECT CAST(v AS INTEGER) FROM meta WHERE k = 'number_floor'")
@@ -71,7 +71,7 @@ func (w *writer) raiseFloor(ctx context.Context, skip int64) error {
 	return w.exec("INSERT OR REPLACE INTO meta(k, v) VALUES ('number_floor', ?)", strconv.FormatInt(last+skip, 10))
 }
 
-// numberIn selects a number from a table, or 0 if the journal's format predates the table.
+// numberIn evaluates an integer expression over a table. It returns 0 if the journal's format predates the table.
 func (c *conn) numberIn(ctx context.Context, table, expression string) (int64, error) {
 	if has, err := c.hasTable(ctx, table); err != nil || !has {
 		return 0, err
@@ -84,7 +84,7 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	saved, err1 := w.number(ctx, "SELECT max(saved_ms) FROM liveness")
 	started, err2 := w.numberIn(ctx, "start", "max(at_ms)")
 	submitted, err3 := w.number(ctx, "SELECT created_ms FROM job ORDER BY ordinal DESC LIMIT 1")
-	// The policy may have moved the numbers ahead before any job got one.
+	// The policy may have raised the next job number, even though no job has such a number yet.
 	next, err4 := w.numberIn(ctx, "doc", "max(record ->> 'next_job_number') FILTER (WHERE kind = 'policy')")
 	numbered, err5 := w.numberIn(ctx, "job_number", "max(number)")
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
@@ -97,10 +97,10 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	return w.raiseFloor(ctx, skip)
 }
 
-// NumberJump returns the last job number that a restore or promotion has skipped, or 0. [FailOver] does not count.
+// NumberJump returns the last job number that a restore or promotion has skipped, or 0. It ignores [FailOver].
 func (r *Reader) NumberJump() uint64 { return r.numberJump }
 
-// addNumber queues the row of a new job or array, if it has a number.
+// addNumber queues the job_number row of a new job or array, if it has a number.
 func (w *writer) addNumber(number uint64, entity int64) {
 	if number != 0 {
 		w.jobNumbers.add(int64(number), entity)
@@ -119,10 +119,10 @@ func (w *writer) forgetNumber(l *cutEntity) error {
 	return nil
 }
 
-// compareNumber checks the row of a replayed job or array.
+// compareNumber checks the job_number row of a replayed job or array.
 func (v *verifier) compareNumber(p *replay, number uint64) error {
 	if number == 0 {
-		return nil // an extra row shows in the count
+		return nil // extraNumbers detects a surplus row
 	}
 	v.numbers++
 	entity, err := v.c.number(v.ctx, "SELECT entity FROM job_number WHERE number=?", int64(number))

@@ -65,7 +65,7 @@ func Open(ctx context.Context, cfg Config) (_ *Journal, err error) {
 	return j, nil
 }
 
-// openRest opens the reader and the checkpointer, runs recovery, and starts a new epoch.
+// openRest completes Open: it opens the reader and the checkpointer, runs recovery, and starts a new epoch.
 func openRest(ctx context.Context, w *writer, cfg *Config) (r *Reader, k *checkpointer, err error) {
 	if r, err = newReader(ctx, cfg.Path); err != nil {
 		return nil, nil, err
@@ -80,7 +80,7 @@ func openRest(ctx context.Context, w *writer, cfg *Config) (r *Reader, k *checkp
 		k, err = newCheckpointer(ctx, cfg)
 	}
 	if err != nil {
-		_ = r.Close() // it was only read
+		_ = r.Close() // a reader has written nothing
 	}
 	return r, k, err
 }

@@ -76,7 +76,7 @@ func phraseTree(phrases []string, from int) (n phraseNode) {
 	return n
 }
 
-// phrasesAt returns the trees of the phrases that begin with each byte.
+// phrasesAt returns a table that maps each byte to the radix tree of the phrases that start with it.
 var phrasesAt = sync.OnceValue(func() *[256]*phraseNode {
 	at, root := new([256]*phraseNode), phraseTree(slices.Sorted(slices.Values(phrases1[:])), 0)
 	for i, c := range root.firsts {
@@ -85,8 +85,8 @@ var phrasesAt = sync.OnceValue(func() *[256]*phraseNode {
 	return at
 })
 
-// longest returns the code and the length of the longest phrase with which s begins, or zeros.
-// The first byte of s is that of n.
+// longest returns the code and length of the longest phrase that is a prefix of s, or zeros if there is none. s must
+// start with the first byte of n.text.
 func (n *phraseNode) longest(s []byte) (code byte, length int) {
 	for at := 0; len(s)-at >= len(n.text) && (len(n.text) == 1 || string(s[at:at+len(n.text)]) == n.text); {
 		if at += len(n.text); n.code != 0 {
@@ -151,7 +151,7 @@ func packDigits(out *[]byte, s []byte) int {
 	return n
 }
 
-// isHex uses a lookup table, because branches on random digits are unpredictable.
+// isHex reports whether c is a hexadecimal digit. It uses a lookup table, because branches on random digits are unpredictable.
 func isHex(c byte) bool { return hexDigits[c] }
 
 var hexDigits = func() (is [256]bool) {

@@ -20,7 +20,7 @@ import (
 // written before a file's last completed fsync survives. Any subset of the later writes, and of the sectors within a
 // write, may be lost. The tests do not simulate lost directory entries or a disk that ignores fsync.
 
-// diskOp is one record of the shim's log.
+// diskOp is one disk operation, as recorded by the preloaded shim library.
 type diskOp struct {
 	op, file byte
 	off      int64 // for an fsync, the calling thread; for an acknowledgment, the version
@@ -44,7 +44,7 @@ func readLog(t *testing.T, path string) (ops []diskOp) {
 	return ops
 }
 
-// image is a file as the disk holds it.
+// image is the simulated on-disk state of a file.
 type image struct {
 	durable []byte
 	pending []diskOp      // written and not yet synced
@@ -93,7 +93,7 @@ func (m *image) lose(rng *rand.Rand) []byte {
 	for _, o := range m.pending {
 		switch {
 		case fate == 0, fate > 1 && rng.IntN(2) == 0:
-			continue // lost
+			continue // this write is lost
 		case fate == 3 && o.op == 'W':
 			b = tear(b, o, rng)
 		default:
@@ -103,7 +103,7 @@ func (m *image) lose(rng *rand.Rand) []byte {
 	return b
 }
 
-// tear writes some of the sectors of a write.
+// tear simulates a torn write: it applies a random subset of the write's sectors to b.
 func tear(b []byte, o diskOp, rng *rand.Rand) []byte {
 	const sector = 512
 	for at := 0; at < len(o.data); {
@@ -223,8 +223,7 @@ func TestPowerLossOfTheLedger(t *testing.T) {
 	})
 }
 
-// readImage has SQLite recover a file after a power cut and check it, and returns what a query
-// finds.
+// readImage opens a simulated post-crash file with SQLite, checks its integrity, and returns the results of a query.
 func readImage(t *testing.T, path, query string) map[string]int {
 	t.Helper()
 	c, err := connect(path, modeWrite, "OFF")

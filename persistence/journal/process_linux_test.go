@@ -104,7 +104,7 @@ func childLedger() error {
 		go func() {
 			c, err := connect(os.Getenv("JOURNAL_TEST_PATH"), modeWrite, synchronous)
 			for i := 0; i < 40 && err == nil; i++ {
-				if i%5 == p { // often, so that the images are small
+				if i%5 == p { // do this often, to keep the disk images small
 					if err = c.run("PRAGMA wal_checkpoint(PASSIVE)"); err != nil {
 						break
 					}
@@ -168,7 +168,7 @@ func (*fatalTB) Helper()                           {}
 func (*fatalTB) Fatal(args ...any)                 { panic(fmt.Sprint(args...)) }
 func (*fatalTB) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// checkAcked fails the test for everything acknowledged that is not there.
+// checkAcked fails the test for each job whose acknowledged events are missing from the journal.
 func checkAcked(t *testing.T, path string, acked map[string]int) {
 	t.Helper()
 	if lost := lostOf(t, path, acked); len(lost) > 0 {
@@ -176,8 +176,8 @@ func checkAcked(t *testing.T, path string, acked map[string]int) {
 	}
 }
 
-// lostOf opens the journal, as a start would, and returns the jobs that have fewer
-// events than were acknowledged.
+// lostOf opens the journal, as the control plane does at startup, and returns the jobs that have fewer events than
+// were acknowledged.
 func lostOf(t *testing.T, path string, acked map[string]int) (lost []string) {
 	t.Helper()
 	j := open(t, Config{Path: path})
@@ -241,8 +241,7 @@ func TestKillNineLosesNothingAcknowledged(t *testing.T) {
 	}
 }
 
-// follow reads acknowledgments until the writer is gone, and makes its own record
-// of them durable before it counts them.
+// follow reads acknowledgments from the child process until it exits. It writes them durably to record before counting them.
 func follow(t *testing.T, out io.Reader, record *os.File, acked map[string]int, each func(n int)) (n int) {
 	t.Helper()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -301,8 +300,7 @@ func TestAFailedFsyncIsFatal(t *testing.T) {
 	verifiedFile(t, path)
 }
 
-// childLedgerEIO records an event before, while and after its disk fails, and says which
-// were acknowledged.
+// childLedgerEIO records one event each before, during and after a disk failure, and prints which were acknowledged.
 func childLedgerEIO() error {
 	l, err := ledger.Open(context.Background(), os.Getenv("JOURNAL_TEST_PATH"))
 	if err != nil {
@@ -327,7 +325,7 @@ func childLedgerEIO() error {
 func TestAFailedFsyncOfTheLedger(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	path := filepath.Join(dir, "journal.db") // the shim knows the file by this name
+	path := filepath.Join(dir, "journal.db") // the shim injects errors only for this file name
 	out, err := child(t, "ledger-eio", shim(t), "JOURNAL_TEST_PATH="+path, "ENTROPY_SHIM_FAIL="+filepath.Join(dir, "fail")).Output()
 	if err != nil || string(out) != "before\nafter\n" {
 		t.Fatalf("it acknowledged %q, %v", out, err)

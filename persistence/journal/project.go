@@ -54,8 +54,8 @@ func wantsRecord(j *entropy.Job, before uint64) bool {
 	return j.Version/recordEvery != before/recordEvery
 }
 
-// bulkyStep reports whether an actor's change has large events. Each of its requests reads the
-// job, and would decode them again until the next record.
+// bulkyStep reports whether an actor's change has large events. Such a change gets a new record (snapshot) at once.
+// Otherwise each of the actor's requests, which loads the job, would decode those events again.
 func bulkyStep(before, j *entropy.Job) bool {
 	const manyClaims, manyBytes = 32, 4 << 10
 	if before == nil || j.Actor == nil {
@@ -65,8 +65,8 @@ func bulkyStep(before, j *entropy.Job) bool {
 	return is.Children-is.Unclaimed > was.Children-was.Unclaimed+manyClaims || j.Mail().Stored > before.Mail().Stored+manyBytes
 }
 
-// newJobRow returns a job's row after a change. before is the job's previous state, or nil if unknown. If shared is
-// nil, the row holds the full spec.
+// newJobRow returns a job's row after a change. The argument before is the job's previous state, or nil if unknown. If
+// shared is nil, the row holds the full spec.
 func newJobRow(j, before *entropy.Job, expected uint64, shared *sharedSpec) (*jobRow, error) {
 	row := &jobRow{id: string(j.ID), version: j.Version, state: string(j.State), schedulingColumns: schedulingColumnsOf(j)}
 	if wantsRecord(j, expected) || bulkyStep(before, j) {
@@ -166,7 +166,7 @@ type leaseStep struct {
 	grant *entropy.Lease // then insert this lease, which fails if the job still has one
 }
 
-// grant is one assignment of a claim.
+// grant is one assignment given to a worker in reply to a claim, its request for jobs.
 type grant struct {
 	worker                entropy.WorkerID
 	incarnation, claimSeq uint64
@@ -177,7 +177,7 @@ type grant struct {
 // by its ACK instead, and belongs to no claim.
 func (g *grant) claimed() bool { return g.claimSeq != 0 }
 
-// planLease derives the lease step and the grants of a job's change.
+// planLease computes how a job's change affects the lease table, and which assignments it adds to the claim table.
 func (e *entry) planLease(j *entropy.Job) error {
 	events := e.change.Events
 	var ended, endedFirst bool

@@ -27,7 +27,7 @@ type queue struct {
 
 	mu     sync.Mutex
 	items  []*request
-	bytes  int   // the total size of items
+	bytes  int   // the total size of the queued requests
 	closed error // if set, push returns this error
 }
 

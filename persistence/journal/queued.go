@@ -31,7 +31,7 @@ type QueuedJob struct {
 // scanRows is the number of rows per read transaction in a long scan. A long transaction would prevent WAL resets.
 const scanRows = 20_000
 
-// queueRows replaces scanRows for scans of the queue, where a smaller page is more likely to hold identical jobs.
+// queueRows is used instead of scanRows for scans of the queue, where a smaller page is more likely to hold identical jobs.
 const queueRows = 1_000
 
 // EachQueued calls f for every pending job in submission order, and stops at f's first error. It reads in several
@@ -65,7 +65,8 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 		func(row []driver.Value) (string, error) { return str(row[1]), nil })
 }
 
-// queuedKinds caches the fields that similar jobs share, keyed by their hex word. The key "" is the page's first job.
+// queuedKinds caches the fields that similar jobs share, keyed by the hex encoding of those columns (see EachQueued).
+// The key "" is the page's first job.
 type queuedKinds map[string]QueuedJob
 
 // each calls f for each job in one page.

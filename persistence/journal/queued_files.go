@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// queuedWithNewFileRules returns the pending jobs whose demand has NewFileRules. The column
-// demand lacks that field, because a replay of old events must give the stored text.
+// queuedWithNewFileRules returns the pending jobs whose demand has NewFileRules. That field is not stored in the
+// demand column, because replaying old events must reproduce the column's existing text.
 func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]bool, error) {
 	last, err := r.lastExamined(ctx)
 	if err != nil {
@@ -38,12 +38,12 @@ func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]
 	return ids, err
 }
 
-// maxExamined limits the specs read at startup on behalf of workers that have not joined yet. Reading a million
+// maxExamined limits the job specs read at startup in case a worker of an older release joins later. Reading a million
 // would take longer than the rest of startup.
 const maxExamined = 10_000
 
-// lastExamined returns the ordinal of the last pending job whose spec is read. There is no
-// limit if a known worker has the old file rules.
+// lastExamined returns the ordinal of the last pending job whose spec is read at startup. There is no limit if a known
+// worker does not support NewFileRules.
 func (r *Reader) lastExamined(ctx context.Context) (last int64, _ error) {
 	workers, err := r.Workers(ctx)
 	probe := (&entropy.Demand{NewFileRules: true}).Spec()

@@ -99,8 +99,8 @@ func (r *Reader) Removed() uint64 { return r.cut.Load() }
 // each start; a restore or promotion jumps far ahead.
 func (r *Reader) Epoch() uint64 { return r.epoch }
 
-// RemediesByDefault reports whether the journal was created by a release that has remedies.
-// In an older one they are only suggested, until the policy says otherwise.
+// RemediesByDefault reports whether the journal was created by a release that applies remedies automatically. In an
+// older journal, remedies are only suggested, until the policy says otherwise.
 func (r *Reader) RemediesByDefault(ctx context.Context) (on bool, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		n, err := c.number(ctx, "SELECT count(*) FROM meta WHERE k='remedies' AND v='on'")

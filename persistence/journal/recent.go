@@ -68,7 +68,8 @@ func (r *recent) add(changes []entropy.Change) {
 	}
 }
 
-// drop frees the events of a burst. They are scattered over the heap, and pin three times their size.
+// drop empties the cache after a burst. The cached events are scattered over the heap, and keep three times their size
+// from being freed.
 func (r *recent) drop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

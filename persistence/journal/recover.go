@@ -17,8 +17,8 @@ const (
 	tailEvents  = 20_000
 )
 
-// recover loads the journal's current position and verifies its tail. SQLite has already discarded any transaction
-// that a crash interrupted.
+// recover loads the journal's current position and verifies its most recent batches. SQLite has already discarded any
+// transaction that a crash interrupted.
 func (w *writer) recover(ctx context.Context, clusterID string) error {
 	seq, err1 := w.number(ctx, "SELECT max(seq) FROM event")
 	entities, err2 := w.number(ctx, "SELECT max(no) FROM entity")
@@ -133,7 +133,7 @@ func checkTail(ctx context.Context, c *conn, seq uint64, clusterID string) (chai
 	return seals[0].sum, nil
 }
 
-// damageError is damage to a journal's rows, at a position.
+// damageError reports corrupt journal rows and the position of the damage.
 type damageError struct {
 	seq uint64
 	msg string
@@ -165,7 +165,7 @@ const (
 	eventTables  = " FROM event v CROSS JOIN entity n ON n.no = v.entity "
 )
 
-// batch checks the events up to a seal.
+// batch verifies the events of the batch that ends with seal s.
 func (k *checker) batch(ctx context.Context, c *conn, s sealRow) error {
 	err := c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)}, k.row)
 	if err != nil {

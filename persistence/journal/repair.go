@@ -98,7 +98,7 @@ func (p *repair) copyRest() error {
 	return nil
 }
 
-// copyRun copies a run of batches.
+// copyRun copies a run of consecutive intact batches to the new journal.
 func (p *repair) copyRun(r run) error {
 	k := &checker{next: r.begin.last + 1}
 	k.start(r.begin.sum)
@@ -383,7 +383,7 @@ func (p *repair) storeJob(e *rebuilt) error {
 	return p.w.leases.flush()
 }
 
-// storeClaims writes each worker's latest claim. A worker whose claim was lost claims again.
+// storeClaims writes each worker's latest claim. A worker whose claim was lost simply sends a new one.
 func (p *repair) storeClaims() error {
 	err := p.w.each(p.ctx, "SELECT worker_id FROM claim_base", nil, func(row []driver.Value) error {
 		id := entropy.WorkerID(str(row[0]))

@@ -163,7 +163,7 @@ func (v *verifier) compare() error {
 	return nil
 }
 
-// finish records the job's finding and reports any violated invariants.
+// finish records the job's [JobFinding] and reports any violated invariants.
 func (v *verifier) finish(p *replay) {
 	p.finding.State = p.job.State
 	if len(v.Findings) < MaxFindings {

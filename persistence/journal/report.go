@@ -64,7 +64,7 @@ type JobFinding struct {
 	Started    int           `json:"started"`              // attempts that a worker acknowledged
 	Lost       int           `json:"lost,omitempty"`       // attempts lost
 	Failed     int           `json:"failed,omitempty"`     // attempts failed
-	Released   int           `json:"released,omitempty"`   // attempts given back
+	Released   int           `json:"released,omitempty"`   // attempts that a worker released
 	Reattached int           `json:"reattached,omitempty"` // attempts resumed after a disconnection
 	Late       int           `json:"late,omitempty"`       // completions accepted after their lease had ended
 	Evidence   int           `json:"evidence,omitempty"`   // completions recorded and not applied
@@ -106,7 +106,7 @@ func (r *Report) problem(seq uint64, entity, format string, args ...any) {
 	}
 }
 
-// count notes one event of the job.
+// count adds one event of the given type to the job's counters.
 func (f *JobFinding) count(typ string, late bool) {
 	switch typ {
 	case entropy.JobAssigned:

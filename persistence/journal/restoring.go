@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
-// During a restore the journal's file holds RestorePlaceholder, which no release opens as a
-// database, and the real journal's name ends in RestoreSuffix.
+// During a restore, the journal's path holds the text RestorePlaceholder, which no release can open as a database. The
+// real journal has the same name with RestoreSuffix appended.
 const (
 	RestorePlaceholder = "entropy restore has not finished in this directory. Run it again.\n"
 	RestoreSuffix      = ".restoring"

@@ -14,10 +14,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// arrayOf is the ID of the array that the job j would be a member of: its own ID without the index.
+// arrayOf is a SQL expression for the ID of the array that the job j would be a member of: its own ID without the index.
 const arrayOf = "substr(j.id, 1, length(rtrim(j.id, '0123456789')) - 1)"
 
-// isMember reports whether the job j belongs to an array that still exists.
+// isMember is a SQL condition that is true if the job j belongs to an array that still exists.
 const isMember = `(instr(j.id, '.') AND EXISTS (SELECT 1 FROM job_link m JOIN entity e ON e.name = 'array:' || m.target
 	WHERE m.kind = 'array' AND m.target = ` + arrayOf + ` AND m.ordinal = j.ordinal AND e.no < j.ordinal))`
 
@@ -26,7 +26,7 @@ type RowQuery struct {
 	Filter    entropy.JobFilter // Cursor is ignored; Limit must be positive
 	Collapse  bool              // list each array as one row, which matches if any member does
 	Ascending bool              // the oldest first
-	After     int64             // the No of the previous page's last row; 0 for the first page
+	After     int64             // the Row.No of the previous page's last row; 0 for the first page
 }
 
 // Row is a job or a collapsed array.
@@ -36,9 +36,9 @@ type Row struct {
 	Job   *entropy.Job  // for an array, one matching member; nil if the row turned out not to match
 }
 
-// Rows returns the next candidates of a list. Fewer than the limit means that the list ends.
-// Rows that turn out not to match are included without a job, so that the cost of a call is
-// bounded and the caller can continue after them.
+// Rows returns the next page of candidate rows for a job list. A page with fewer rows than the limit is the last. Rows
+// that turn out not to match are included without a job, so that the cost of a call is bounded and the caller can
+// continue after them.
 func (r *Reader) Rows(ctx context.Context, q RowQuery) (rows []Row, err error) {
 	low, high, order := int64(0), cmp.Or(q.After, math.MaxInt64), " DESC"
 	if q.Ascending {
@@ -188,7 +188,7 @@ func arrayNumber(ctx context.Context, c *conn, id entropy.JobID, f *entropy.JobF
 		return 0, nil
 	}
 	record, err := c.text(ctx, "SELECT record FROM doc WHERE kind = 'array' AND id = ?", string(id))
-	if err != nil || record == "" { // members can outlast their array
+	if err != nil || record == "" { // the array's record may be removed before its members
 		return 0, err
 	}
 	var a struct{ Number json.Number }
@@ -209,8 +209,8 @@ type Failures struct {
 	At           time.Time     // when it failed
 }
 
-// Failures returns the jobs that failed at or after since, in groups, the newest first. It
-// leaves out the jobs and arrays in except. An empty tenant means all tenants.
+// Failures returns the jobs that failed at or after since, in groups, the newest first. It leaves out the jobs and
+// arrays listed in the last argument. An empty tenant means all tenants.
 func (r *Reader) Failures(ctx context.Context, tenant string, since time.Time, except []entropy.JobID) (all []Failures, err error) {
 	retried := make(map[entropy.JobID]time.Time, len(except))
 	for _, id := range except {
@@ -251,9 +251,9 @@ func (r *Reader) UnretriedFailures(ctx context.Context, tenant string, since tim
 	return all, err
 }
 
-// failureIndex returns the index with fewer rows to read: that of all failed jobs, or that of
-// the jobs that ended at or after since. No index has both columns, and either can be huge,
-// so it counts only until one of them ends.
+// failureIndex returns the index with fewer rows to read: that of all failed jobs, or that of the jobs that ended at
+// or after since. No index has both columns, and either can be huge, so it counts rows only until the smaller index is
+// exhausted.
 func failureIndex(ctx context.Context, c *conn, since time.Time) (string, error) {
 	const sql = `SELECT (SELECT count(*) FROM (SELECT 1 FROM job WHERE state = 'failed' AND state NOT IN ('assigned', 'running') LIMIT ?2)),
 		(SELECT count(*) FROM (SELECT 1 FROM job WHERE finished_ms >= ?1 LIMIT ?2))`
@@ -271,7 +271,7 @@ func failureIndex(ctx context.Context, c *conn, since time.Time) (string, error)
 	}
 }
 
-// LikeJobs are queued jobs that the same workers can run.
+// LikeJobs is a group of queued jobs that can all run on the same set of workers.
 type LikeJobs struct {
 	Oldest entropy.JobID
 	Count  int64

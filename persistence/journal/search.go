@@ -22,7 +22,7 @@ const (
 	searchRows = 10_000
 )
 
-// searched reports whether a filter needs more than the columns of the table job.
+// searched reports whether a filter requires a search, because the columns of the job table alone cannot answer it.
 func searched(f *entropy.JobFilter) bool { return strings.TrimSpace(f.Search) != "" || f.User != "" }
 
 // search returns the newest jobs that match the filter's search terms. There is no full-text index, so it scans the

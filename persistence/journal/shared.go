@@ -32,7 +32,8 @@ type sharedSpec struct {
 	encoder          *delta.Encoder // made on first use
 }
 
-// newSharedSpec derives the key from the content, so a reused array ID cannot lead to another spec.
+// newSharedSpec returns the shared spec for an array. Its key is derived from the content, so a reused array ID cannot
+// resolve to the wrong spec.
 func newSharedSpec(array, spec string) *sharedSpec {
 	sum := sha256.Sum256([]byte(array + " " + spec))
 	return &sharedSpec{key: hex.EncodeToString(sum[:keyLength/2]), array: array, spec: spec}
@@ -47,7 +48,7 @@ func sharedSpecOf(a *entropy.Array) *sharedSpec {
 	return newSharedSpec(string(a.ID), string(spec))
 }
 
-// shorten returns the stored form of a member's spec or event.
+// shorten encodes a member's spec or event as a delta against the shared spec, in the form that is stored.
 func (s *sharedSpec) shorten(text []byte) []byte {
 	if s.encoder == nil {
 		s.encoder = delta.NewEncoder(s.spec)
@@ -65,8 +66,8 @@ func arrayOfMember(j *entropy.Job) string {
 	return ""
 }
 
-// shareSpecs gives new members the spec of their array. An append that creates members always
-// creates or changes their array too.
+// shareSpecs links new array members to their array's shared spec. An append that creates members always creates or
+// changes their array too.
 func (r *request) shareSpecs() {
 	specs := map[string]*sharedSpec{}
 	for i := range r.entries {
@@ -134,7 +135,7 @@ func (c *conn) expand(stored any) (string, error) {
 	return text, err
 }
 
-// sharedSpec returns the spec with a key, or nil if it is missing or damaged.
+// sharedSpec returns the shared spec with the given key, or nil if it is missing or damaged.
 func (c *conn) sharedSpec(key string) (found *sharedSpec, err error) {
 	switch {
 	case c.specsFrom != nil:

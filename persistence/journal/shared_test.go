@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// loginSpec has 20 KB of random variables.
+// loginSpec returns a spec with 20 KB of random environment variables.
 func loginSpec() entropy.JobSpec {
 	s := entropy.JobSpec{Command: []string{"echo", "item-{}"}, Env: map[string]string{}}
 	for i := range 800 {

@@ -21,7 +21,7 @@ type start struct {
 // copies of a journal do not give different events the same position.
 const epochStep = 100_000
 
-// newEpoch assigns an epoch to this start. A newly created journal already has one.
+// newEpoch assigns an epoch to this run of the control plane. A newly created journal already has one.
 func (w *writer) newEpoch(ctx context.Context, made bool) error {
 	if made {
 		return nil
@@ -46,7 +46,7 @@ func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.P
 	return promoteFile(ctx, path, epoch, true)
 }
 
-// FailOver is [Promote] for a copy that has all acknowledged events. Message numbers stay consecutive.
+// FailOver is like [Promote], for a copy that has all acknowledged events. It skips no actor message numbers.
 func FailOver(ctx context.Context, path string) (entropy.Position, error) {
 	return promoteFile(ctx, path, 0, false)
 }
@@ -72,7 +72,7 @@ func promoteFile(ctx context.Context, path string, epoch uint64, lossy bool) (po
 	return pos, nil
 }
 
-// promote starts an epoch in a journal of any format, and returns the newest event's seq.
+// promote starts a new epoch in a journal of any format, and returns the newest event's seq.
 func (w *writer) promote(ctx context.Context, epoch uint64, lossy bool) (uint64, error) {
 	if err := w.run("BEGIN IMMEDIATE"); err != nil {
 		return 0, err

@@ -49,8 +49,8 @@ type inserter struct {
 	conn   *conn
 	head   string // the statement's text up to VALUES
 	width  int
-	sizes  []*stmt          // for chunkRows[i] rows
-	shaped map[string]*stmt // for chunkRows[0] rows, by the patterns of their columns
+	sizes  []*stmt          // sizes[i] inserts chunkRows[i] rows
+	shaped map[string]*stmt // statements that insert chunkRows[0] rows, keyed by column patterns
 	vals   []driver.Value
 }
 
@@ -66,7 +66,7 @@ const (
 	counting
 )
 
-// maxShapes bounds the statements that an inserter prepares for regular chunks.
+// maxShapes is the maximum number of statements that an inserter prepares for specific column patterns.
 const maxShapes = 16
 
 func (c *conn) inserter(table string, columns ...string) (*inserter, error) {
@@ -82,7 +82,8 @@ func (c *conn) inserter(table string, columns ...string) (*inserter, error) {
 	return in, nil
 }
 
-// prepare returns a statement that takes the first row, and the irregular columns of the others.
+// prepare returns a statement that inserts n rows whose columns follow the patterns in shape. Its parameters are all
+// columns of the first row, and only the irregular columns of the other rows.
 func (in *inserter) prepare(n int, shape []byte) (*stmt, error) {
 	rows, values := make([]string, n), make([]string, in.width)
 	for row := range rows {
@@ -101,7 +102,8 @@ func (in *inserter) prepare(n int, shape []byte) (*stmt, error) {
 	return in.conn.statement(in.head + strings.Join(rows, ","))
 }
 
-// pattern returns the pattern of the column that vals begins with.
+// pattern classifies one column as constant, counting or irregular. The column's values are vals[0], vals[in.width],
+// and so on.
 func (in *inserter) pattern(vals []driver.Value) byte {
 	first, counts := vals[0].(int64)
 	_, blob := vals[0].([]byte)

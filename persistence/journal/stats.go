@@ -38,7 +38,7 @@ func (j *Journal) Stats() Stats {
 	return s
 }
 
-// counters are the running figures behind Stats.
+// counters holds the running totals that Stats reports.
 type counters struct {
 	mu      sync.Mutex
 	s       Stats

@@ -27,8 +27,9 @@ const (
 		WHERE l.kind = 'ancestor' AND j.finished_ms IS NULL`
 )
 
-// listTree narrows a list to children or descendants, and reports whether the list walks an index.
-// Links that are older than their target are left over from a pruned job with the same ID.
+// listTree restricts a job query to the children or descendants that the filter selects, and reports whether the query
+// is now driven by an index. It ignores links that are older than their target, which are left over from a pruned job
+// with the same ID.
 func listTree(f *entropy.JobFilter, indexed bool, from *string, and func(string, ...driver.Value)) bool {
 	const linked = "t.kind = ? AND t.target = ? AND t.ordinal > ifnull((SELECT no FROM entity WHERE name = 'job:' || ?), 0)"
 	for _, l := range []link{{linkParent, string(f.Parent)}, {linkAncestor, string(f.Ancestor)}} {
@@ -51,8 +52,7 @@ func (r *Reader) EachDescendant(ctx context.Context, f func(*entropy.Job) error)
 		AND +j.finished_ms IS NULL AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?`, f)
 }
 
-// JobEvents returns the events of a job with the versions from first to last, in order. That
-// includes events from before a cut.
+// JobEvents returns the events of a job whose versions are in [first, last], in order. That includes events from before a cut.
 func (r *Reader) JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error) {
 	const where = "WHERE v.entity = (SELECT no FROM entity WHERE name = ?1) AND v.version BETWEEN ?2 AND ?3"
 	const sql = "SELECT " + eventColumns + eventTables + where + " UNION ALL SELECT " + eventColumns + keptTables + where + " ORDER BY 3"

@@ -38,9 +38,9 @@ func (r *Reader) EachArray(ctx context.Context, f func(StoredArray)) error {
 
 // unit is a group that a cut removes entirely or not at all: a job, or an array with its members.
 type unit struct {
-	numbers    []int64 // the array comes first
+	numbers    []int64 // entity numbers; an array precedes its members
 	needs      []*unit // its dependencies
-	dependents int     // its remaining dependents; it can be removed at 0
+	dependents int     // the number of remaining dependents; the unit can be removed at 0
 	stays      bool
 }
 
@@ -92,7 +92,7 @@ func (j *Journal) narrow(ctx context.Context, gone map[int64]bool, upto uint64) 
 	return order, nil
 }
 
-// keepUnreached deletes from gone every entity that has an event after upto.
+// keepUnreached deletes from the removal set every entity that has an event after the seq upto.
 func (j *Journal) keepUnreached(ctx context.Context, gone map[int64]bool, upto uint64) error {
 	for some := range slices.Chunk(slices.Sorted(maps.Keys(gone)), stepEvents) {
 		err := j.with(ctx, func(c *conn) error {

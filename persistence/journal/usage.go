@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
-// Usage returns the resource use of a period. It reads the period's jobs and the hourly totals of
-// pruned ones, so an append pays nothing for it. A cut waits until it returns.
+// Usage returns the resource use of a period. It reads the period's jobs and the hourly totals of pruned ones, so
+// accounting adds no cost to appends. [Journal.Cut] waits until Usage returns.
 func (j *Journal) Usage(ctx context.Context, q entropy.UsageQuery) (entropy.UsageReport, error) {
 	j.pruning.RLock()
 	defer j.pruning.RUnlock()
@@ -21,7 +21,7 @@ func (j *Journal) Usage(ctx context.Context, q entropy.UsageQuery) (entropy.Usag
 	if err != nil {
 		return entropy.UsageReport{}, err
 	}
-	// An attempt on a silent worker can outlive its job, which then has more than the four events of a plain run.
+	// An attempt on an unresponsive worker can outlive its job, so also select jobs with more than the four events of a plain run.
 	which := fmt.Sprintf("(+j.finished_ms >= %d OR +j.finished_ms IS NULL OR j.version > 4) AND j.version > 1 AND j.created_ms <= %d",
 		report.Since.UnixMilli(), report.Until.UnixMilli())
 	if q.Tenant != "" {
@@ -49,7 +49,7 @@ func scanUsage(row []driver.Value) (k accounting.Key, t accounting.Totals) {
 	return accounting.Key{Hour: num(row[0]), Principal: str(row[1]), Tenant: str(row[2]), Queue: str(row[3]), Worker: str(row[4])}, t
 }
 
-// charge calls add with the use of one job.
+// charge calls add with one job's resource use in each hour.
 func (r *Reader) charge(ctx context.Context, j *entropy.Job, now time.Time, add func(accounting.Key, accounting.Totals)) error {
 	var history accounting.History
 	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(j.ID)), Limit: maxEvents}
@@ -81,7 +81,7 @@ func (j *Journal) usageOf(ctx context.Context, gone []*cutEntity) (map[accountin
 	return hours, nil
 }
 
-// addUsage adds to one hour of pruned_usage.
+// addUsage adds totals to the pruned_usage row with key k.
 func (w *writer) addUsage(k accounting.Key, t accounting.Totals) error {
 	args := []driver.Value{k.Hour, k.Principal, k.Tenant, k.Queue, k.Worker}
 	var sums []string

@@ -99,7 +99,7 @@ func TestUsageOfAnAttemptThatOutlivesItsJob(t *testing.T) {
 	}
 }
 
-// BenchmarkUsage reports on 100,000 jobs that are not pruned.
+// BenchmarkUsage measures a usage report over 100,000 jobs that are not pruned.
 func BenchmarkUsage(b *testing.B) {
 	const jobs, batch = 100_000, 500
 	j := open(b, Config{Now: func() time.Time { return epoch0.Add(24 * time.Hour) }, unsafe: true})

@@ -121,7 +121,7 @@ func (v *verifier) readExtent() error {
 	return nil
 }
 
-// part returns a verifier for one part of the work.
+// part returns a new verifier that checks one part of the journal on connection c.
 func (v *verifier) part(c *conn) *verifier {
 	return &verifier{Report: &Report{ClusterID: v.ClusterID, Seq: v.Seq, States: make(map[entropy.State]uint64)},
 		ctx: v.ctx, c: c, progress: v.progress, based: v.based, claims: make(map[entropy.WorkerID]*Claim)}

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
-// example makes a closed journal with a little of everything.
+// example creates and closes a small journal that contains every kind of data, and returns its path.
 func example(t *testing.T) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "journal.db")
@@ -161,7 +161,7 @@ func TestATornFileIsReported(t *testing.T) {
 	}
 }
 
-// proves P-4: verify works beside a running journal and writes nothing.
+// proves P-4: verification works while the journal is in use, and writes nothing.
 func TestVerifyBesideARunningJournal(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})

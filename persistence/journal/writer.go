@@ -15,7 +15,7 @@ type writer struct {
 	now  func() int64 // Unix milliseconds
 	made bool         // the file was just created
 
-	head                                // as of the last commit
+	head                                // the journal's position as of the last commit
 	claims  map[entropy.WorkerID]*Claim // by worker, as stored; read on first use
 	sealer  sealer
 	numbers map[string]int64 // a cache of entity numbers by name
@@ -138,7 +138,7 @@ func (w *writer) write(batch []*request) (wrote bool, err error) {
 	return true, nil
 }
 
-// abandon rolls back and reports err, if there is one.
+// abandon rolls back the transaction. It returns an error if err is not nil or the rollback fails.
 func (w *writer) abandon(err error) error {
 	if !w.AutoCommit() { // SQLite rolls back by itself on some errors
 		if _, rerr := w.rollback.exec(); rerr != nil && err == nil {

@@ -53,7 +53,7 @@ type ActionState struct {
 
 	State       entropy.ActionState
 	RequestedAt time.Time
-	AcceptedAt  *time.Time // the first acceptance
+	AcceptedAt  *time.Time // when an executor first accepted the action
 	FinishedAt  *time.Time
 	TriggeredAt *time.Time // the last correlated entropy.deviation before the request, or else another correlated event
 	Retries     uint64

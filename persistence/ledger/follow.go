@@ -27,8 +27,8 @@ type Source interface {
 // Follower hands the rows of a ledger to a function, in order and at least once.
 type Follower struct {
 	Source Source
-	// Name is the name of the cursor stored in the ledger. If it is empty, no cursor is stored and Run starts after
-	// the row After.
+	// Name is the name of the cursor stored in the ledger. If it is empty, no cursor is stored and Run starts after the
+	// row number in the After field.
 	Name  string
 	After uint64
 	Types []string // as in [entropy.LedgerFilter]

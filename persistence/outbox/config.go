@@ -45,7 +45,7 @@ type Config struct {
 	Sink   Sink
 	// Cursor is the path of the file that stores the relay's position. Its directory is created if necessary.
 	Cursor string
-	// Barrier, if set, is called between reading events and delivering them. An error withholds them.
+	// Barrier, if set, is called between reading events and delivering them. If it returns an error, the events are not delivered.
 	Barrier func(context.Context) error
 	// Batch is how many events are delivered at a time. 0 means 256.
 	Batch int

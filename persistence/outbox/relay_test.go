@@ -134,7 +134,7 @@ func (s *sink) asked() int {
 // pass lets virtual time pass.
 func pass(d time.Duration) { <-time.After(d) }
 
-// wantAll checks that the sink has 1 to n, each once, in order.
+// wantAll checks that the sink has the events with seqs 1 to n, each once, in order.
 func wantAll(t *testing.T, s *sink, n int) {
 	t.Helper()
 	s.mu.Lock()
@@ -144,8 +144,7 @@ func wantAll(t *testing.T, s *sink, n int) {
 	}
 }
 
-// run runs a relay in a bubble of virtual time, until the function that it returns
-// is called.
+// run runs a relay inside the test's synctest bubble, until the returned stop function is called.
 func run(t *testing.T, cfg Config) (r *Relay, stop func()) {
 	t.Helper()
 	cfg.Name = "test"

@@ -33,7 +33,7 @@ func MakeShrinkable(ctx context.Context, db *sql.DB) error {
 }
 
 // Shrink returns a database's free pages to the file system in small steps, sleeping after each for as long as it
-// took. alone must run each step with exclusive use of the write connection. A database without incremental
+// took. The callback must run each step with exclusive use of the write connection. A database without incremental
 // vacuuming is converted by one full VACUUM when more than half of it is free.
 func Shrink(ctx context.Context, alone func(step func(*sql.DB) error) error) error {
 	for shrunk := false; ; {

@@ -13,42 +13,42 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
-// How alarms form incidents.
+// Time windows for grouping alarms into incidents.
 const (
-	// sameFault is how long further alarms of one kind and subject join an open incident. A later one is news again.
+	// sameFault is how long further alarms of one kind and subject join an open incident. A later alarm opens a new incident.
 	sameFault = 24 * time.Hour
-	// sameSubject is that time for other kinds of alarms about the subject.
+	// sameSubject is how long alarms of other kinds about the same subject join an open incident.
 	sameSubject = 10 * time.Minute
 	// attributionWindow is how long after the fault of a worker all anomalies of jobs are attributed to it.
 	attributionWindow = 5 * time.Minute
-	// groupWait is how long an anomaly of jobs waits for an alarm that names its cause.
+	// groupWait is how long a job anomaly is held back, in case an alarm that identifies its cause follows.
 	groupWait = time.Minute
-	// relapse is how long an incident must be quiet before it is resolved.
+	// relapse is how long an incident must have no open alarm before it is resolved.
 	relapse = 5 * time.Minute
 
 	topicJobs = "jobs" // any anomaly of Entropy's own jobs and workers
 )
 
-// topicOn is the topic of the anomalies of a worker and of the jobs on it.
+// topicOn returns the incident topic that groups the anomalies of a worker and of the jobs running on it.
 func topicOn(worker string) string { return "on " + worker }
 
-// topicFit is the topic of a worker's alarms in the status.
+// topicFit returns the incident topic that groups the status alarms about a worker.
 func topicFit(worker string) string { return "fit " + worker }
 
-// alarm is a message for the targets that take alarms.
+// alarm is a message for the notification targets that subscribe to alarms.
 type alarm struct {
 	kind   string // sent as the "kind" field
 	cause  string // deduplication key
-	former string // the cause under which an earlier release may have sent it
+	former string // the deduplication key that an earlier release used for this alarm
 	tenant string // "" for the whole cluster
-	except string // a target that does not get it
+	except string // the name of a target to skip
 	text   string
-	fields map[string]any // further ones
+	fields map[string]any // additional fields of the message
 
 	rule    incident.Rule // without an ID, the alarm is sent alone unless an incident covers it
-	subject string        // for the message about its end, as in "worker w was failing"
+	subject string        // describes the problem when it is resolved, as in "worker w was failing"
 	outcome string        // if set, this ends the alarm with the rule's ID
-	resumed string        // if set, a person has resumed or removed this worker
+	resumed string        // the name of a worker that a person has resumed or removed, or ""
 }
 
 // budget returns the category whose hourly limit an alarm counts against, so that a flood of one kind cannot
@@ -68,7 +68,8 @@ func (a *alarm) budget() string {
 // described lists the types of the events that describe reads.
 var described = []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerRestricted, entropy.WorkerResumed, entropy.FailoverCompleted}
 
-// describeRow returns the message about a row of the ledger that is handled at a time, or nil.
+// describeRow returns the alarm for a ledger row that is processed at the given time. It returns nil if the row's
+// event needs no notification or is too old.
 func describeRow(row *entropy.LedgerEntry, at time.Time) *alarm {
 	var e entropy.Event
 	if json.Unmarshal(row.Event, &e) != nil || e.Source.System != "entropy" || at.Sub(e.TS) > maxAlarmAge && e.Type != entropy.EntropyRecovered {
@@ -77,7 +78,7 @@ func describeRow(row *entropy.LedgerEntry, at time.Time) *alarm {
 	return describe(&e)
 }
 
-// describe returns the message about an event, or nil if it is not worth one.
+// describe returns the alarm for an event, or nil if the event needs no notification.
 func describe(e *entropy.Event) *alarm {
 	switch e.Type {
 	case entropy.FailoverCompleted:
@@ -127,7 +128,7 @@ func describePeer(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	switch d.Channel {
 	case entropy.ChannelStuck:
 		if a.fields["job_id"] = id; e.Tags["restart"] == "true" {
-			a.rule.Hold = sameFault // its next attempt may hang too; the job's end settles it
+			a.rule.Hold = sameFault // the next attempt may hang too, so keep the incident until the job ends
 		}
 	case entropy.ChannelFailing:
 		a.rule.Covers[topicOn(worker)], a.rule.Covers[topicFit(worker)], a.rule.Covers[topicJobs] = sameFault, sameSubject, attributionWindow
@@ -166,9 +167,9 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 		a.cause, a.former = r.ID, hourly
 	}
 	of, worker := entropy.SplitEntity(e.EntityID)
-	if d.Direction == "rare" { // each case with the step raises one
+	if d.Direction == "rare" { // every case that contains the rare step raises an anomaly
 		step, inCase := fmt.Sprintf("rare %q %q ", of, d.Step), "rare in "+e.CorrelationID
-		// It is often harmless, so it covers only the steps that its message names.
+		// A rare step is often harmless, so its incident groups only the steps that its message lists.
 		r.Topics, r.Covers = []string{step, inCase}, map[string]time.Duration{step: incident.MaxAge, inCase: groupWait}
 		r.ID, r.Wait, r.Hold = step+e.TS.UTC().Format(time.DateOnly), groupWait, incident.MaxAge
 		a.cause, a.text = r.ID, a.text+"; entropy surprise lists further cases with this step"
@@ -207,7 +208,8 @@ func describeEnd(e *entropy.Event) *alarm {
 	return a
 }
 
-// describeRemedy returns the message about a new restriction, or nil for the later trials of one.
+// describeRemedy returns the alarm for a new restriction on a worker. It returns nil if the event only updates an
+// existing restriction after a trial job.
 func describeRemedy(e *entropy.Event) *alarm {
 	w, err := entropy.DecodeWorkerEvent(*e)
 	r := w.Attrs.Restriction

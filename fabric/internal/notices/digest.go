@@ -17,14 +17,14 @@ const (
 	maxMail = 256 << 10 // bytes of a merged e-mail
 	// frameBytes is the room for the first and last line of a merged message.
 	frameBytes = 300
-	// stateRunning counts the notices about running jobs.
+	// stateRunning is the state under which a merged message counts the notices about running jobs.
 	stateRunning = "running with a warning"
 )
 
 // digestOrder lists the states of jobs, the most urgent first.
 var digestOrder = []string{string(entropy.Failed), stateRunning, string(entropy.Canceled), string(entropy.Succeeded)}
 
-// limit returns the size of a merged message, in bytes.
+// limit returns the maximum size of a merged message, in bytes.
 func (m *mailboxes) limit(to address) int {
 	if m.targets[to.target].Kind == notify.Email {
 		return maxMail
@@ -32,7 +32,8 @@ func (m *mailboxes) limit(to address) int {
 	return notify.MaxText
 }
 
-// fitting returns how many of the first letters make one message. A list of jobs can be cut short, but every alarm is sent whole.
+// fitting returns how many of the leading letters fit into one merged message. A list of jobs may be truncated, but
+// every alarm is sent in full.
 func fitting(letters []*letter, to address, limit int) int {
 	for i, l := range letters {
 		if limit -= len(l.summary) + 2; to.alarms && i > 0 && limit < frameBytes {
@@ -42,7 +43,8 @@ func fitting(letters []*letter, to address, limit int) int {
 	return len(letters)
 }
 
-// sendMerged sends letters as one message. Its ID derives from theirs, so a receiver drops only a true repeat.
+// sendMerged sends letters as one message. The message's ID is derived from the letters' IDs, so a receiver
+// deduplicates it only against a message with the same letters.
 func (m *mailboxes) sendMerged(ctx context.Context, to address, letters []*letter) (any, error) {
 	if len(letters) == 1 {
 		text, fields, err := letters[0].compose(ctx)

@@ -15,7 +15,8 @@ import (
 // failingAfter is how long a target must fail before the status reports it.
 const failingAfter = 20 * time.Second
 
-// failures remembers the targets whose messages are being retried. A message that fails for good is a dead letter instead.
+// failures remembers the targets whose messages are being retried. A message that fails permanently becomes a dead
+// letter instead.
 type failures struct {
 	mu       sync.Mutex
 	byTarget map[string]failure
@@ -43,7 +44,8 @@ func (f *failures) note(target string, began, ended time.Time, err error) {
 // current reports whether a retry may still be pending.
 func (f failure) current(now time.Time) bool { return now.Sub(f.last) < 2*delivery.Retry.Cap.D() }
 
-// Alarms reports the targets that the caller may use and that keep failing. Only an admin sees the error, which may name a recipient.
+// Alarms reports the targets that the caller may use and that keep failing. Only an admin sees the error, which may
+// reveal a recipient.
 func (n *Notifier) Alarms(ctx context.Context) (all []entropy.Alarm) {
 	n.failing.mu.Lock()
 	defer n.failing.mu.Unlock()

@@ -14,11 +14,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// maxListed is how many further alarms of an incident a message names.
+// maxListed is the maximum number of an incident's additional alarms that one message lists.
 const maxListed = 8
 
-// alarm adds an alarm, which may be nil, to the incidents of each target, or requests its message if it stands alone.
-// A target that is limited to some tenants gets no alarm about the whole cluster, which may name others' jobs.
+// alarm adds an alarm, which may be nil, to the incidents of each target, or requests a separate message if it belongs
+// to no incident. A target that is limited to some tenants gets no alarm about the whole cluster, which may mention
+// other tenants' jobs.
 func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
@@ -38,7 +39,8 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	return nil
 }
 
-// applyEnd applies the end of an alarm or the resumption of a worker, and reports whether a was one.
+// applyEnd updates the tracker if the given alarm signals that an earlier alarm has ended or that a worker was
+// resumed. It reports whether that was the case.
 func applyEnd(t *incident.Tracker[*alarm], a *alarm, now time.Time) bool {
 	if a.outcome != "" {
 		t.Resolve(a.rule.ID, a.outcome, now)
@@ -53,7 +55,8 @@ func applyEnd(t *incident.Tracker[*alarm], a *alarm, now time.Time) bool {
 	return a.outcome != "" || a.resumed != ""
 }
 
-// noteBrake adds a brake to the incident of its failing worker, if there is one. Its end then names that tenant too.
+// noteBrake adds a brake (the throttling of a tenant's jobs on a worker) to the worker's open failure incident, if
+// any. The message that resolves the incident then mentions that tenant too.
 func (n *Notifier) noteBrake(brake entropy.Alarm, now time.Time) {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
@@ -66,7 +69,7 @@ func (n *Notifier) noteBrake(brake entropy.Alarm, now time.Time) {
 	}
 }
 
-// mutedLosses returns the lost workers that are muted. While the analyzer is busy, its last answer stands.
+// mutedLosses returns the lost workers that are muted. While the analyzer is busy, the previous result is reused.
 func (n *Notifier) mutedLosses(ctx context.Context, workers []entropy.WorkerInfo) map[entropy.WorkerID]bool {
 	var lost []string
 	muted := make(map[entropy.WorkerID]bool)
@@ -120,7 +123,7 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 		for _, x := range t.Incidents() {
 			if id, ok := x.Alarms[0].Value.fields["job_id"].(string); ok && x.Due(now) && n.knowsOfHang(ctx, name, entropy.JobID(id), now) {
 				x.Announced = true
-				x.Settle() // a later hang is news
+				x.Settle() // if the job hangs again, that opens a new incident
 			}
 			if x.Due(now) {
 				if err := n.requestAlarm(ctx, name, announcement(x), now); err != nil {
@@ -142,8 +145,8 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// settleJob ends the incident of a stuck job that has ended. It reports whether the target needs no message about that,
-// because it gets the job's own.
+// settleJob ends the incident of a stuck job that has ended. It reports whether the target needs no message about
+// that, because it is already notified of the job's end.
 func (n *Notifier) settleJob(ctx context.Context, target string, x *incident.Incident[*alarm]) bool {
 	id, ok := x.Alarms[0].Value.fields["job_id"].(string)
 	if !ok {
@@ -167,7 +170,7 @@ func announcement(x *incident.Incident[*alarm]) *alarm {
 	return &m
 }
 
-// subjects lists some alarms of an incident, or returns "".
+// subjects returns the subjects of the incident's alarms for which keep is true, as a list for display, or "".
 func subjects(x *incident.Incident[*alarm], keep func(*incident.Alarm[*alarm]) bool) string {
 	all := make(map[string]bool)
 	for _, a := range x.Alarms {
@@ -178,8 +181,8 @@ func subjects(x *incident.Incident[*alarm], keep func(*incident.Alarm[*alarm]) b
 	return human.Some(slices.Sorted(maps.Keys(all)), maxListed)
 }
 
-// resolution returns the message about the end of an incident, or nil if none of its alarms lasted. It has each
-// distinct outcome, because the target heard only of the first alarm.
+// resolution returns the message about the end of an incident, or nil if all its alarms were momentary. The message
+// lists each distinct outcome, because the target was notified only of the first alarm.
 func resolution(x *incident.Incident[*alarm]) *alarm {
 	m, word := *x.Alarms[0].Value, "Resolved"
 	var tenants, outcomes []string
@@ -227,7 +230,7 @@ func resolution(x *incident.Incident[*alarm]) *alarm {
 	return &m
 }
 
-// restoreIncidents rebuilds the incidents from the alarms that were handled before the start.
+// restoreIncidents rebuilds the incidents from the alarms that were handled before this process started.
 func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 	handled, err := n.conf.Ledger.Cursor(ctx, cursor)
 	if err != nil {
@@ -248,8 +251,8 @@ func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 	}
 }
 
-// restoreAlarm adds an alarm of an earlier time to the incidents. Unless it is still news, it begins one only for the targets
-// that were told of it.
+// restoreAlarm replays a past alarm into each target's incidents. Unless news is true, the alarm opens a new incident
+// only for the targets that were already notified of it.
 func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, news bool) {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()

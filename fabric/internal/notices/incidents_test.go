@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
-// timeline feeds a notifier in virtual time, and is its ledger.
+// timeline feeds events to a notifier in virtual time, and acts as the notifier's ledger.
 type timeline struct {
 	Ledger
 	*outbox
@@ -22,7 +22,7 @@ type timeline struct {
 	n        *Notifier
 	now      time.Time
 	rows     []entropy.LedgerEntry
-	restarts bool // before each step
+	restarts bool // restart the notifier before each step
 }
 
 func newTimeline(t *testing.T, restarts bool) *timeline {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// gather is the delay that batches the ends of an array's members before the array is checked.
+	// gather is how long to wait before checking an array, so that members that end close together cause only one check.
 	gather = 200 * time.Millisecond
 	// saveInterval is how often the progress is saved, and a failed request repeated.
 	saveInterval = 5 * time.Second
@@ -46,7 +46,7 @@ func (n *Notifier) follow(batch []entropy.Change) {
 			if before, _ := batch[i].Before.(*entropy.Job); state.State.Terminal() && (before == nil || !before.State.Terminal()) {
 				id, n.dirty = reported(state), true
 			}
-		case *entropy.Array: // it can end by the cancellation of members that were never made
+		case *entropy.Array: // an array can also end when its uncreated members are canceled
 			if state.Spec.Notify != "" {
 				id = state.ID
 			}

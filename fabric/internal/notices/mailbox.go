@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// maxWaiting bounds the messages of each command that wait for their targets. Further ones wait in the bus.
+	// maxWaiting is the maximum number of messages per command that are queued in memory. Further messages stay on the bus.
 	maxWaiting = 100_000
-	// targetSlots is how many messages one target is sent at once.
+	// targetSlots is the maximum number of concurrent sends to one target.
 	targetSlots = 8
 	// The pause before a merged message quadruples while the burst lasts.
 	firstPause   = 3 * time.Second
 	longestPause = time.Minute
 )
 
-// letter is a message on its way to a target.
+// letter is one notification that is queued for a target. Several letters may be merged into one message.
 type letter struct {
 	task    *executor.Task
-	summary string // for a merged message; an alarm's is its whole text
+	summary string // the letter's text within a merged message; for an alarm, the full text
 	state   string // for counting in a merged message, as in "failed"
 	compose func(ctx context.Context) (text string, fields map[string]any, err error)
 
@@ -34,7 +34,7 @@ type letter struct {
 	err       error
 }
 
-// address identifies the messages that may be merged.
+// address is a destination. Only letters with the same address may be merged.
 type address struct {
 	target    string
 	recipient string // an e-mail address that replaces those of the target, or ""
@@ -51,7 +51,7 @@ type mailboxes struct {
 
 	mu      sync.Mutex
 	slots   map[string]chan struct{} // by target
-	waiting map[address][]*letter    // has a key for each running drain
+	waiting map[address][]*letter    // an address has an entry while its drain goroutine runs
 }
 
 // post blocks until a letter has been sent, or has failed.
@@ -80,7 +80,8 @@ func (m *mailboxes) post(ctx context.Context, to address, l *letter) (any, error
 	}
 }
 
-// drain sends the letters that gather at an address, until a pause passes without any.
+// drain sends the letters queued for an address in batches, pausing between them. It returns when no letter arrived
+// during a pause.
 func (m *mailboxes) drain(slots chan struct{}, to address) {
 	for pause := firstPause; retry.Sleep(m.ctx, pause) == nil; pause = min(4*pause, longestPause) {
 		m.mu.Lock()

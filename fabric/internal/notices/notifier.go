@@ -72,8 +72,8 @@ type Notifier struct {
 
 	resave  time.Time                   // when to save the progress once more, so that a restart rescans no job; owned by Run
 	readyAt time.Time                   // when a failover was last seen to be ready; owned by pollAlarms
-	faults  map[string]string           // the first reason of each open fault, by alarm; likewise
-	lost    map[string]entropy.WorkerID // the lost workers, by alarm; likewise
+	faults  map[string]string           // the first reason of each open fault, by alarm; owned by pollAlarms
+	lost    map[string]entropy.WorkerID // the lost workers, by alarm; owned by pollAlarms
 	muted   map[entropy.WorkerID]bool   // the lost workers whose alarms wait for the end of a mute
 
 	mu    sync.Mutex
@@ -85,8 +85,8 @@ type Notifier struct {
 	recent    map[string][]time.Time               // by target and budget: the alarms of the last hour
 }
 
-// Open returns a notifier that follows a journal; settings may be nil. The file keeps its progress.
-// Call it before anything is appended, and then [Notifier.Connect].
+// Open returns a notifier that follows a journal; settings may be nil. The notifier saves its progress in file. Call
+// Open before anything is appended to the journal, and then call [Notifier.Connect].
 func Open(j *journal.Journal, settings *notify.Config, file string) (n *Notifier, err error) {
 	settings = cmp.Or(settings, new(notify.Config))
 	n = newNotifier(settings.Targets)
@@ -125,7 +125,7 @@ func (n *Notifier) send(ctx context.Context, t *executor.Task, to address, text 
 	return n.sender.Send(ctx, t, to.target, text, fields)
 }
 
-// attempting reports whether a task is still the live attempt of its action. In doubt, it is.
+// attempting reports whether a task is still the live attempt of its action. It returns true if that cannot be determined.
 func (n *Notifier) attempting(ctx context.Context, t *executor.Task) bool {
 	a, err := n.conf.Service.Action(ctx, t.Order.ActionID)
 	return err != nil || a.Live() != nil && a.Live().ID == t.Order.AttemptID
@@ -175,7 +175,7 @@ func (n *Notifier) targetOf(ctx context.Context, spec *entropy.JobSpec) (string,
 			names = append(names, name)
 		}
 	}
-	// The value is not quoted: it may be a webhook's URL, given by mistake.
+	// The error does not repeat the value, which may be a secret webhook URL given by mistake.
 	var choices []string
 	if len(names) > 0 {
 		choices = append(choices, "the name of a notification target: "+strings.Join(names, ", "))
@@ -216,13 +216,13 @@ func (n *Notifier) Run(ctx context.Context) {
 	n.reportJobs(ctx)
 }
 
-// delivery retries a message for about eight hours, and lets it wait up to a day for its turn.
+// delivery is the action spec for messages: each is retried for about eight hours, and may be queued for up to a day.
 var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 24 * 3600, Heartbeat: 120,
 	Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
 
 // message is the request for one message.
 type message struct {
-	command, cause string // together they identify it
+	command, cause string // together they identify the message
 	entity, tenant string
 	args           map[string]any
 }

@@ -16,7 +16,7 @@ func TestAnAddressNeedsATargetOfTheTenant(t *testing.T) {
 	for _, c := range []struct{ tenant, notify, want string }{
 		{"lab", "ada@example.org", "campus"}, {"lab", "ops", "ops"}, {"other", "ops@example.com", "ops"},
 		{"other", "ada@example.org", ""}, {"lab", "ada@example.com", ""},
-		{"lab", "campus", ""}, // it has no addresses of its own
+		{"lab", "campus", ""}, // this target has no default recipients
 	} {
 		got, err := n.targetOf(t.Context(), &entropy.JobSpec{Tenant: c.tenant, Notify: c.notify})
 		if got != c.want || (c.want == "") != (entropy.ErrorCode(err) == entropy.CodeInvalid) {

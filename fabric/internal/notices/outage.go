@@ -10,11 +10,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// outage is a time in which the control plane can record nothing, as when a pair without a
-// witness has lost its standby. It cannot record an action either, so this alarm is sent directly.
+// outage is a period in which the control plane can record nothing, as when a pair without a witness has lost its
+// standby. It cannot record an action either, so the alarm about an outage is sent directly.
 type outage struct {
-	id   string          // "" while there is none
-	told map[string]bool // by target
+	id   string          // "" while there is no outage
+	told map[string]bool // the targets that have been notified
 }
 
 func (n *Notifier) watchOutages(ctx context.Context) {
@@ -41,7 +41,7 @@ func (n *Notifier) reportOutage(ctx context.Context, o *outage, cause error) {
 		}
 		m := message{command: CommandAlarm, cause: name + "\x00" + o.id}
 		task := &executor.Task{Order: entropy.ActionOrder{ActionID: m.id()}, Log: n.conf.Logger}
-		limited, cancel := context.WithTimeout(ctx, time.Minute) // the other targets wait
+		limited, cancel := context.WithTimeout(ctx, time.Minute) // do not delay the other targets
 		_, err := n.sender.Send(limited, task, name, text, map[string]any{"kind": "outage"})
 		cancel()
 		if o.told[name] = err == nil; err != nil && ctx.Err() == nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 )
 
-// Tell requests a message about a running job. Each kind of notice is sent once for an attempt, or once for a whole array.
-// That a job is stuck is sent once for all its attempts, and to a target with alarms only as the alarm.
+// Tell requests a message about a running job. Each kind of notice is sent once for an attempt, or once for a whole
+// array. A "stuck" notice is sent only once per job, and not at all to a target that subscribes to alarms, which gets
+// the alarm instead.
 func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice entropy.JobNotice) error {
 	ctx = entropy.WithPrincipal(ctx, principal)
 	if n.sender == nil || notice.Kind == entropy.ChannelStuck && (n.incidents[j.Spec.Notify] != nil || n.knowsOfHang(ctx, j.Spec.Notify, j.ID, time.Now())) {
@@ -34,11 +35,11 @@ func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice entropy.JobN
 		entity: entropy.Entity(entropy.KindJob, string(j.ID)), tenant: j.TenantName(), args: map[string]any{"job_id": j.ID, "notice": notice}})
 }
 
-// noticeQuiet is the kind of the notice about a quiet job.
+// noticeQuiet is the kind of the notice about a running job that shows no activity.
 const noticeQuiet = "quiet"
 
-// knowsOfHang reports whether a target was told that a job is quiet, and the job has done nothing since. That it is
-// stuck is then no news, unless it leads to a restart.
+// knowsOfHang reports whether a target was told that a job is quiet, and the job has done nothing since. A "stuck"
+// notification would then be redundant, unless the job is set to restart when stuck.
 func (n *Notifier) knowsOfHang(ctx context.Context, target string, id entropy.JobID, now time.Time) bool {
 	j, err := n.conf.Service.Job(ctx, id)
 	if err != nil || j.Spec.Notify != target || j.Spec.RestartStuck || j.Lease == nil || j.Activity == nil || j.Activity.Total == nil {

@@ -23,7 +23,8 @@ const (
 	maxCause  = 500 // characters
 )
 
-// sendJob reports a job. The target is the job's own, so no request can send its output elsewhere.
+// sendJob sends the notification about a job. It takes the target from the job, not from the request, so that no
+// request can redirect the job's output.
 func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 	var args struct {
 		Job    entropy.JobID      `json:"job_id"`

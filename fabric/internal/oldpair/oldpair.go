@@ -44,7 +44,7 @@ const (
 	strangerInterval = time.Minute
 )
 
-// anonymous is the key with which links are opened and accepted. It gives no rights.
+// anonymous returns a fixed, publicly known key for opening and accepting links. The key grants no rights.
 func anonymous() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)) }
 
 // Describe returns the description of a pair for a backup: KEY@HOST:PORT for each control plane, separated by spaces.
@@ -73,7 +73,7 @@ func parse(described string) (key ed25519.PublicKey, address string) {
 	return key, address
 }
 
-// Running returns the address of a plane that runs now, or "".
+// Running returns the address of one of the note's control planes that is running now, or "" if none is.
 func (n *Note) Running(ctx context.Context) string { return n.find(ctx, false) }
 
 // find returns the address of the first control plane that responds. It probes each once or, if repeat is true,
@@ -158,7 +158,7 @@ func Check(ctx context.Context, dir, address string) error {
 	if at := n.Running(ctx); at != "" {
 		return errRunning(dir, at)
 	}
-	if paired, _ := plane.ReadRecord(dir); n.Started || paired != nil { // an earlier release may have started and paired it
+	if paired, _ := plane.ReadRecord(dir); n.Started || paired != nil { // an earlier release may have started and paired this directory
 		return nil
 	}
 	switch host, err := n.caller(ctx, address); {
@@ -177,7 +177,7 @@ func Check(ctx context.Context, dir, address string) error {
 
 // Watch returns an error as soon as a plane of the old pair runs, and nil when ctx ends.
 func Watch(ctx context.Context, dir string) error {
-	if n, _ := note.Read[Note](dir, File); n != nil { // Check has reported a damaged one
+	if n, _ := note.Read[Note](dir, File); n != nil { // Check has already reported a damaged note
 		if at := n.find(ctx, true); at != "" {
 			return errRunning(dir, at)
 		}

@@ -20,7 +20,7 @@ const anonymous = "bus"
 type askAnswer struct {
 	ActionID  entropy.ActionID    `json:"action_id,omitempty"`
 	State     entropy.ActionState `json:"state,omitempty"`
-	Duplicate bool                `json:"duplicate,omitempty"` // it was requested before; State is current
+	Duplicate bool                `json:"duplicate,omitempty"` // the action was requested before; State is its current state
 	Message   string              `json:"message,omitempty"`   // human-readable reason for a failure
 	Result    json.RawMessage     `json:"result,omitempty"`    // set if the action has succeeded
 	Error     *entropy.Error      `json:"error,omitempty"`     // set if the request was rejected

@@ -15,8 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 )
 
-// orderKept is how long an order stays on the bus after its deadline to start. After that,
-// executors need not be told that it is too late.
+// orderKept is how long an order stays on the bus after the deadline for starting it. After that the bus drops the
+// order, because executors no longer need to learn that it has expired.
 const orderKept = time.Minute
 
 // Issue implements [action.Orders]. The attempt's ID is the message's ID.
@@ -99,7 +99,8 @@ func (d *Dispatcher) runBus(ctx context.Context) {
 	})
 }
 
-// requestKey keeps the requests of one entity in order. Requests without an entity have no order.
+// requestKey returns a request's ordering key, so that the requests about one entity are processed in order. Requests
+// without an entity are unordered.
 func requestKey(m *bus.Message) string {
 	if !openRequest(m) {
 		return ""
@@ -125,7 +126,7 @@ func (d *Dispatcher) takeRequest(ctx context.Context, m bus.Message) bus.Disposi
 	return bus.Ack()
 }
 
-// recordDeadLetter stores a message that the bus has given up on with the other dead letters.
+// recordDeadLetter records, as a dead letter, a message that the bus has stopped trying to deliver.
 func (d *Dispatcher) recordDeadLetter(ctx context.Context, letter bus.DeadLetter) error {
 	s := d.system.Load()
 	if s == nil {

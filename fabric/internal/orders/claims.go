@@ -9,12 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
 )
 
-// A command that the control plane executes itself may also have an external executor (a subscriber). Routing must
-// not depend on chance or on current connections. A subscriber therefore claims the commands that its token names,
-// connected or not, until the token ends or the policy reassigns the command to the control plane.
+// A command that the control plane executes itself may also have an external executor (a subscriber). Routing must not
+// depend on chance or on current connections. A subscriber therefore claims the commands listed in its token, whether
+// or not it is connected, until the token becomes invalid or the policy reassigns the command to the control plane.
 
 // ownOrder reports whether an order goes to the control plane's own executor. If that executor supports the command
-// but the order goes elsewhere, why describes the recipient.
+// but the order goes elsewhere, the second result describes the recipient.
 func (d *Dispatcher) ownOrder(ctx context.Context, command string, args json.RawMessage, target string) (own bool, why string) {
 	builtin, served := d.serves[command]
 	if !served {
@@ -55,7 +55,7 @@ func (d *Dispatcher) ownCommands(ctx context.Context) []string {
 func (d *Dispatcher) policyExecutor(ctx context.Context, command string) entropy.CommandExecutor {
 	entity, _ := new(entropy.Policy).Entity()
 	doc, err := d.journal.Document(ctx, entity)
-	if err != nil { // there is none yet, or the journal reports its own failure
+	if err != nil { // no policy exists yet, or the journal has failed and reports that itself
 		return ""
 	}
 	return doc.(*entropy.Policy).Command(command).Executor

@@ -61,7 +61,7 @@ func (d *Dispatcher) executeDirect(ctx context.Context, t *executor.Task) {
 	fn := d.direct.handlers[t.Order.Command]
 	a, err := d.system.Load().Action(ctx, t.Order.ActionID)
 	if fn == nil || err != nil || a.Live() == nil || a.Live().ID != t.Order.AttemptID {
-		return // it was canceled or has expired, or will expire
+		return // the action was canceled, has expired, or will expire
 	}
 	limited, cancel := context.WithTimeout(ctx, time.Duration(t.Order.TimeoutMS)*time.Millisecond)
 	defer cancel()

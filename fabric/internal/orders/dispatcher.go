@@ -55,9 +55,9 @@ type Dispatcher struct {
 	direct   *directOrders   // nil if there is a bus
 	bus      *bus.Bus        // nil if there is none
 	external bool            // the bus is an external server
-	facts    *bus.Sink       // publishes the journal there
+	facts    *bus.Sink       // publishes the journal's events on the bus
 	asks     []*bus.Requests // subscriptions to actions.ask
-	serves   map[string]bool // the commands that the control plane executes itself; true: by a built-in handler
+	serves   map[string]bool // the commands that the control plane executes itself; the value is true if built in
 	catalog  catalog
 }
 
@@ -82,7 +82,7 @@ func Open(ctx context.Context, conf Config) (*Dispatcher, error) {
 	d.tokens.ShutOut = func(t entropy.TokenInfo) {
 		d.bus.Revoke(bus.Credential{Name: t.Name})
 		if t.Role == entropy.RoleExecutor {
-			d.reissueOrders() // its orders may belong to another executor now
+			d.reissueOrders() // the revoked executor's orders may now belong to another executor
 		}
 	}
 	d.tokens.Executes = d.ensureCommands

@@ -14,9 +14,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// An external server admits clients by its own settings. So an executor may connect without
-// a token, which would have claimed its commands, and may report on the subjects where the
-// control plane publishes. Neither is possible on the embedded server.
+// An external server admits clients by its own settings. So an executor may connect without a token, and therefore
+// without claiming its commands, and may report on the subjects where the control plane publishes. Neither is possible
+// on the embedded server.
 
 // unnamed is the name used for an unidentified executor that the external server has admitted.
 const unnamed = "unnamed"

@@ -19,9 +19,9 @@ import (
 // ReservedNames cannot be used by bus clients: they stand for the control plane or an unknown client.
 var ReservedNames = []string{OwnExecutor, reflex.Name, anonymous}
 
-// MayAsk returns an error if a principal may not request a command. Producers are limited by
-// their tokens; those without one, only by the external server's settings. A token must name
-// any command that affects jobs and workers or runs programs, whichever executor runs it.
+// MayAsk returns an error if a principal may not request a command. Producers are limited by their tokens; producers
+// without a token are limited only by the external server's settings. A token must explicitly list any command that
+// affects jobs and workers or runs programs, whichever executor runs it.
 func (d *Dispatcher) MayAsk(who entropy.Principal, command string) error {
 	person := who.Role == entropy.RolePerson
 	if !person && who.Role != entropy.RoleProducer || who == reflex.Principal || who.Name == anonymous {
@@ -112,7 +112,8 @@ func (d *Dispatcher) checkTarget(ctx context.Context, a *entropy.Action) error {
 		string(entropy.CodeConflict))
 }
 
-// firstRequested returns when an action was requested, or the for_each or replayed action that it comes from.
+// firstRequested returns when an action was requested. For the child of a for_each, or for a replay, it returns the
+// time of the original action.
 func (d *Dispatcher) firstRequested(ctx context.Context, a *entropy.Action) time.Time {
 	for a.CausationID != "" {
 		cause, err := d.service.Action(ctx, entropy.ActionID(a.CausationID))

@@ -10,12 +10,12 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
-// reportKey keeps the reports of one action in order. It stores the envelope in m.Note, so that
-// it is decoded once.
+// reportKey returns a report's ordering key, so that the reports of one action are processed in order. It stores the
+// envelope in m.Note, so that it is decoded once.
 func reportKey(m *bus.Message) string {
 	e, action := readReport(m)
 	if e == nil {
-		return "" // an unreadable message has no order
+		return "" // an unreadable message needs no ordering
 	}
 	m.Note = e
 	return action
@@ -32,7 +32,7 @@ func readReport(m *bus.Message) (e *entropy.Event, action string) {
 		return nil, ""
 	}
 	if r.ID == "" {
-		r.ID = fmt.Sprintf("report-%d-%d", m.Stored.UnixMilli(), m.Seq) // the same when it is delivered again
+		r.ID = fmt.Sprintf("report-%d-%d", m.Stored.UnixMilli(), m.Seq) // stable across redeliveries
 	}
 	var attrs map[string]json.RawMessage
 	if len(r.Attrs) > 0 && json.Unmarshal(r.Attrs, &attrs) != nil {

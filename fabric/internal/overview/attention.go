@@ -77,7 +77,7 @@ func (s *survey) workers(ctx context.Context) error {
 			continue
 		case w.State == entropy.WorkerLost:
 			c.Title, c.At, c.Dismissible = "worker "+string(w.ID)+" is lost", w.LostAt, w.LostAt != nil && s.tenant == ""
-			if silence, ok := strings.CutPrefix(w.Reason, "no heartbeat for "); ok { // the reason dates from the loss
+			if silence, ok := strings.CutPrefix(w.Reason, "no heartbeat for "); ok { // the duration is as of the loss, not current
 				c.Detail = "it was declared lost after " + silence + " without a heartbeat"
 			}
 			s.add(c)
@@ -96,8 +96,8 @@ func (s *survey) workers(ctx context.Context) error {
 	return err
 }
 
-// eachPage calls read with the cursor of each page, until it returns none. A list that is
-// too long is an error, so that it is named in Unchecked.
+// eachPage calls read with the cursor of each page, until read returns an empty cursor. Too many pages cause an error,
+// so that the source is listed in Unchecked.
 func eachPage(read func(cursor string) (next string, err error)) (err error) {
 	cursor := ""
 	for range maxPages {

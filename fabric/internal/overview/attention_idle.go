@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// idle reports running jobs that are quiet or leave a GPU idle, one concern for each array. Waiting can be
-// by design, so a user sees those of their tenant, and an admin only those that they submitted.
+// idle reports running jobs that are quiet or leave a GPU idle, one concern for each array. A job may be idle on
+// purpose, so admins see only the jobs that they submitted. Users see those of their tenant.
 func (s *survey) idle(ctx context.Context) error {
 	if s.conf.Idle == nil {
 		return nil

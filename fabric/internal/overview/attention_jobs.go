@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// jobTitle names a job without its command, which not every caller may see.
+// jobTitle returns a display name for a job. It omits the command, which not every caller may see.
 func jobTitle(j *entropy.Job) string {
 	switch {
 	case j.Spec.Name != "":
@@ -98,7 +98,7 @@ func (s *survey) neverOfTenant(ctx context.Context, summary []entropy.Waiting) e
 	return entropy.Errorf(entropy.CodeUnavailable, "they have more than %d different sets of requirements, and only the oldest were examined", maxExplained)
 }
 
-// listNever adds a concern for each reason whose example the caller may see.
+// listNever adds a concern for each reason why jobs can never run, if the caller may see the reason's example job.
 func (s *survey) listNever(ctx context.Context, reasons []entropy.Waiting) error {
 	listed := 0
 	for _, w := range reasons {

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// paged has one lost job and one action on each page. Only the last action is ann's.
+// paged is a fake service that returns one lost job or one action per page. Only the last action belongs to the user ann.
 type paged struct {
 	entropy.Service
 	pages int

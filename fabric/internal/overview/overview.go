@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// Config names the sources of an [Overview]. Only Analyzer, Idle and Listed may be nil.
+// Config holds the data sources of an [Overview]. Only Analyzer, Idle and Listed may be nil.
 type Config struct {
 	Service  entropy.Service
 	Journal  *journal.Reader

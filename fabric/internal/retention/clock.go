@@ -37,8 +37,8 @@ type jumpNote struct {
 type ageGuard struct {
 	dir    string
 	began  time.Time     // with the monotonic clock's reading
-	gap    time.Duration // between the last recorded time and the start
-	before time.Duration // how long before the start that jump may have happened
+	gap    time.Duration // the time between the last recorded timestamp and startup
+	before time.Duration // how long before startup the jump measured by gap may have happened
 	watch  clock.Watch   // detects steps of the wall clock since the start
 	noted  bool          // JumpFile exists
 }
@@ -62,8 +62,8 @@ func (k *Keeper) newAgeGuard(ctx context.Context) (*ageGuard, error) {
 	return g, nil
 }
 
-// jump returns how far the clock has jumped since it was last confirmed or, failing that, since a control plane
-// last ran here. ago is an upper bound on the time since the jump.
+// jump returns how far the clock has jumped since it was last confirmed or, failing that, since a control plane last
+// ran here. The second result is an upper bound on the time since the jump.
 func (g *ageGuard) jump(now time.Time) (by, ago time.Duration) {
 	ago = g.watch.Look(now, boottime.Now()) + time.Minute // the interval of watchClock
 	running := now.Round(0).Sub(g.began.Round(0)) - now.Sub(g.began)
@@ -73,7 +73,7 @@ func (g *ageGuard) jump(now time.Time) (by, ago time.Duration) {
 	return g.gap, ago + g.before
 }
 
-// confirm notes that the clock is right.
+// confirm records that the wall clock has been confirmed as correct.
 func (g *ageGuard) confirm() {
 	g.began, g.gap, g.before = time.Now(), 0, 0
 	g.record(jumpNote{})

@@ -35,7 +35,8 @@ func (all expiries) with(keep *entropy.Retention, at time.Time) expiries {
 	return append(all[max(0, len(all)+1-maxExpiries):], expiry{*keep, at})
 }
 
-// cover reports whether a part of a job, outputAge or filesAge, has expired under any of the policies.
+// cover reports whether a job's output or files have expired under any of the policies. The argument part is outputAge
+// or filesAge.
 func (all expiries) cover(j *entropy.Job, part func(*ruleUse) entropy.Duration) bool {
 	return j.FinishedAt != nil && slices.ContainsFunc(all, func(e expiry) bool {
 		rules := make(ruleSet, len(e.Retention.Rules))

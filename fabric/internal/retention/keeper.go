@@ -46,7 +46,7 @@ type Keeper struct {
 
 	disk     diskWatch
 	reserve  reserve
-	pruneNow chan struct{} // holds a token while a prune is requested
+	pruneNow chan struct{} // signaled to request a prune
 
 	mu      sync.Mutex
 	age     *ageGuard

@@ -59,7 +59,7 @@ type lossSearch struct {
 }
 
 func (s *lossSearch) loadPolicies(ctx context.Context, dir string) error {
-	if last, err := note.Read[pruneNote](dir, pruneFile); err == nil && last != nil { // without it, more files count as lost
+	if last, err := note.Read[pruneNote](dir, pruneFile); err == nil && last != nil { // without the prune record, more files count as lost
 		s.expiries = last.Applied
 	}
 	err := s.journal.Documents(ctx, entropy.KindPolicy, func(d entropy.Document) error {

@@ -72,7 +72,7 @@ func (k *Keeper) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pru
 	return entropy.PruneReport{Running: true}, nil
 }
 
-// Pruned returns what the last run removed, or that one is running.
+// Pruned returns the report of the last prune, or a report that says a prune is in progress.
 func (k *Keeper) Pruned() entropy.PruneReport {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -187,7 +187,7 @@ func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.C
 	}
 	r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
 	k.system.Removed(gone.States)
-	if err == nil && len(s.noFiles) > 0 { // first, so that verify can explain the missing files after a crash
+	if err == nil && len(s.noFiles) > 0 { // record this first, so that verify can explain missing files after a crash
 		err = k.notePruned(*r, 0, s.filesTo)
 	}
 	if err == nil {
@@ -241,7 +241,7 @@ func (k *Keeper) notePruned(r entropy.PruneReport, policy uint64, files time.Tim
 	}
 	n := pruneNote{r, policy, last.FilesBefore, last.Applied}
 	k.mu.Unlock()
-	k.reserve.release(forNote) // other writers may have used up the prune's share
+	k.reserve.release(forNote) // other writers may have used up the space released for the prune
 	return note.Write(k.dir, pruneFile, &n)
 }
 
@@ -266,7 +266,7 @@ func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remar
 			upto, remark = st.Position.Seq, "some events stay until the "+st.Name+" has received them"
 		}
 	}
-	owed, err := k.ledger.Consumed(ctx) // the ledger refers to the journal
+	owed, err := k.ledger.Consumed(ctx) // ledger rows refer to journal events, which unread rows still need
 	if err == nil && owed < upto {
 		upto, remark = owed, "some events stay until every ledger consumer has read them"
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// selection lists the data that has expired under the retention rules. The journal narrows it further.
+// selection lists the data that has expired under the retention rules. The journal then excludes any that must still be kept.
 type selection struct {
 	gone    map[int64]bool  // jobs, arrays and actions, by number
-	newest  journal.Ended   // the one among them that ended last
-	last    []journal.Ended // includes all that ended within commitSkew of newest
+	newest  journal.Ended   // the entry of gone that ended last
+	last    []journal.Ended // includes every entry that ended within commitSkew of the newest
 	output  []journal.Ended // jobs whose output has expired
 	noFiles map[int64]bool  // jobs whose files have expired
-	filesTo time.Time       // when the newest of them ended
+	filesTo time.Time       // when the newest job in noFiles ended
 }
 
 func (s *selection) take(e journal.Ended) {
@@ -37,7 +37,8 @@ func (s *selection) endedLast(e journal.Ended) bool {
 	return s.newest.FinishedAt.Sub(e.FinishedAt) < commitSkew
 }
 
-// choose selects the expired data. It skips output that had already expired at the previous prune, at time since.
+// choose selects the expired data. It skips output that had already expired at the previous prune, whose time is given
+// by the argument since.
 func (k *Keeper) choose(ctx context.Context, keep *entropy.Retention, now, since time.Time) (*selection, error) {
 	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
 	rules, err := k.loadRules(ctx, keep)
@@ -156,7 +157,7 @@ func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Ti
 	}
 }
 
-// ruleUse is a rule with the jobs that it has matched so far.
+// ruleUse is a retention rule together with totals for the jobs that it has matched so far.
 type ruleUse struct {
 	*entropy.RetentionRule
 	labeled map[int64]bool
@@ -194,7 +195,7 @@ func (k *Keeper) loadRules(ctx context.Context, keep *entropy.Retention) (rules 
 	return rules, nil
 }
 
-// matching returns the first rule that fits, and the others that fit and are as specific.
+// matching returns the first rule for which fits is true, and any other such rules that are equally specific.
 func (rules ruleSet) matching(fits func(*ruleUse) bool) (tied ruleSet) {
 	for _, u := range rules {
 		if fits(u) && (len(tied) == 0 || u.Specificity() == tied[0].Specificity()) {

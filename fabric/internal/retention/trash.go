@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// trashKept is how long deleted content stays on disk after its last use: a job
-// with the same content may be about to be recorded.
+// trashKept is how long deleted content stays on disk after its last use: a job that refers to the same content may be
+// about to be recorded.
 const trashKept = 2 * time.Minute
 
 // runTrash empties the trash every minute, until ctx ends.
@@ -23,7 +23,7 @@ func (k *Keeper) runTrash(ctx context.Context) {
 	}
 }
 
-// EmptyTrash removes deleted content and old unused uploads, as of a time.
+// EmptyTrash removes deleted content and old unused uploads, treating now as the current time.
 func (k *Keeper) EmptyTrash(ctx context.Context, now time.Time) error {
 	if err := k.store.TrashUploads(now.Add(-unreferencedTTL)); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (k *Keeper) EmptyTrash(ctx context.Context, now time.Time) error {
 // keepUsed deletes from a set of hashes those that a job, a schedule or an array still uses.
 func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, unused map[string]bool) error {
 	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
-	// Schedules and arrays come first: a job that one of them creates meanwhile is seen below.
+	// Scan schedules and arrays first, so that the scan of jobs below sees any job that they create meanwhile.
 	err := r.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
 		trees.addContent(&entropy.Job{Spec: d.(*entropy.Schedule).Job}, spare)
 		return nil

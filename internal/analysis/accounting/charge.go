@@ -10,7 +10,7 @@ import (
 
 // Key identifies one hour of one user's work on one worker.
 type Key struct {
-	Hour                             int64 // its start, in Unix seconds
+	Hour                             int64 // the start of the hour, in Unix seconds
 	Principal, Tenant, Queue, Worker string
 }
 
@@ -52,14 +52,15 @@ func wasted(t entropy.Attempt) bool {
 	return t.End == entropy.EndFailed || t.End == entropy.EndLost || t.End == entropy.EndPreempted && t.Stuck
 }
 
-// History collects from a job's events what its record does not keep. The zero value is empty.
+// History reconstructs, from a job's events, the attempts and checkpoint times that the job's record no longer holds.
+// The zero value is empty.
 type History struct {
 	job      entropy.Job
 	attempts map[entropy.AssignmentID]entropy.Attempt
 	saved    map[entropy.AssignmentID]time.Time // the last checkpoint of each attempt
 }
 
-// Add takes the job's next event. It ignores the events of a job whose first ones an earlier release has pruned.
+// Add processes the job's next event. If an earlier release has pruned the job's first events, the remaining ones are ignored.
 func (h *History) Add(event entropy.Event) error {
 	if event.Version != h.job.Version+1 {
 		return nil
@@ -71,7 +72,7 @@ func (h *History) Add(event entropy.Event) error {
 	switch e.Type {
 	case entropy.JobSubmitted:
 		h.attempts, h.saved = make(map[entropy.AssignmentID]entropy.Attempt), make(map[entropy.AssignmentID]time.Time)
-	case entropy.JobAssigned: // it may push an attempt out of the record
+	case entropy.JobAssigned: // a new attempt may evict an old one from the job's record
 		for _, t := range h.job.Attempts {
 			h.attempts[t.AssignmentID] = t
 		}
@@ -81,7 +82,7 @@ func (h *History) Add(event entropy.Event) error {
 	return h.job.Apply(e)
 }
 
-// allAttempts returns the attempts of a job's record and those that it has dropped, in order.
+// allAttempts returns all of a job's attempts in order, including the old ones that its record no longer holds.
 func (h *History) allAttempts(j *entropy.Job) []entropy.Attempt {
 	all := slices.Clone(j.Attempts)
 	for id, t := range h.attempts {
@@ -96,7 +97,7 @@ func (h *History) allAttempts(j *entropy.Job) []entropy.Attempt {
 // Charge calls add with a job's resource use in each hour, up to now.
 func Charge(j *entropy.Job, h *History, now time.Time, add func(Key, Totals)) {
 	key := Key{Principal: j.Principal, Tenant: j.TenantName(), Queue: j.QueueName()}
-	ready := &j.CreatedAt // since when the next attempt has waited; nil if the job asked for the pause
+	ready := &j.CreatedAt // when the next attempt began to wait; nil if the job itself requested the delay
 	for _, t := range h.allAttempts(j) {
 		if t.StartedAt == nil {
 			continue
@@ -154,9 +155,9 @@ func endOf(t, host *entropy.Attempt, rank int, now time.Time) time.Time {
 	switch {
 	case host.EndedAt == nil:
 		return now
-	case host.Usage != nil && host.Usage.Wall > 0 && silent != nil: // it may have outlived its lease
+	case host.Usage != nil && host.Usage.Wall > 0 && silent != nil: // the process may have outlived its lease
 		return t.StartedAt.Add(host.Usage.Wall.D())
-	case host.Usage != nil && host.Usage.Wall > 0: // an outage delays the record of its end
+	case host.Usage != nil && host.Usage.Wall > 0: // an outage delays the recorded end time
 		return t.StartedAt.Add(min(host.EndedAt.Sub(*t.StartedAt), host.Usage.Wall.D()))
 	case silent != nil && host.End != entropy.EndSucceeded:
 		return *silent
@@ -164,7 +165,7 @@ func endOf(t, host *entropy.Attempt, rank int, now time.Time) time.Time {
 	return *host.EndedAt
 }
 
-// Ran returns for how long an attempt is charged, until now if it has not ended.
+// Ran returns the duration that is charged for an attempt. A running attempt is charged up to now.
 func Ran(t *entropy.Attempt, now time.Time) time.Duration {
 	if t.StartedAt == nil {
 		return 0

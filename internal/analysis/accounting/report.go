@@ -20,9 +20,9 @@ var groupings = map[string]func(Key) string{
 	"worker": func(k Key) string { return k.Worker },
 }
 
-// Report adds up the hours that a query selects.
+// Report sums the hourly usage totals that match a query.
 type Report struct {
-	entropy.UsageQuery // with its defaults, and rounded
+	entropy.UsageQuery // with defaults applied and times rounded
 	groups             map[string]Totals
 }
 
@@ -45,7 +45,7 @@ func NewReport(q entropy.UsageQuery, now time.Time) (*Report, error) {
 	return &Report{q, make(map[string]Totals)}, nil
 }
 
-// Add counts an hour if the query selects it.
+// Add adds one hour's totals to the report if they match the query.
 func (r *Report) Add(k Key, t Totals) {
 	if hour := time.Unix(k.Hour, 0); !hour.Before(r.Since) && hour.Before(r.Until) && (r.Tenant == "" || r.Tenant == k.Tenant) {
 		name := groupings[r.By](k)

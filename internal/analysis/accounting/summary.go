@@ -1,5 +1,5 @@
-// Package accounting adds up the resource use of attempts: across the hosts of one job, and across
-// the jobs of a period. It is pure. A sum with an unknown part is unknown, or states what it covers.
+// Package accounting adds up the resource use of attempts: across the hosts of one job, and across the jobs of a
+// period. It is pure. If a measurement is missing, a sum is either reported as unknown or says how much was measured.
 package accounting
 
 import (
@@ -74,7 +74,8 @@ func MeanBusy(gpus []entropy.GPUSample) *float64 {
 	return new(*sum / float64(len(gpus)))
 }
 
-// MeasuredGPUs returns how much of a host's shares has a known utilization, and how much of that is busy.
+// MeasuredGPUs returns the total size, in GPUs, of the shares whose utilization was sampled, and the same total
+// weighted by utilization.
 func MeasuredGPUs(shares []entropy.GPUShare, samples []entropy.GPUSample) (measured, busy float64) {
 	for _, share := range shares {
 		if i := slices.IndexFunc(samples, func(g entropy.GPUSample) bool { return g.Index == share.Index && g.Busy != nil }); i >= 0 {

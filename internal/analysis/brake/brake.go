@@ -1,5 +1,5 @@
-// Package brake describes which jobs a worker should get more slowly. Package peers decides that
-// from the results of jobs, and the planner applies it.
+// Package brake defines brakes, which throttle the assignment of certain jobs to a worker on which they keep failing.
+// Package peers derives the brakes from the results of jobs, and the planner applies them.
 package brake
 
 import (
@@ -14,7 +14,7 @@ import (
 // each queued job. IDs are stored, so the hash function must not change.
 type ID uint32
 
-// No hash has one of these values.
+// These IDs are reserved: [Hash] never returns them.
 const (
 	Any   ID = 0 // matches every user or work
 	Other ID = 1 // any work that is not listed in a brake
@@ -23,8 +23,8 @@ const (
 // Key identifies the jobs of a tenant that are braked together.
 type Key struct{ User, Work ID }
 
-// KeyOf returns a job's key. The job's work is identified by its name, or else its array, or else its command. A part
-// of the key is [Any] if it was not loaded for a queued job at startup.
+// KeyOf returns a job's key. The job's work (its group of similar jobs) is identified by its name, or else its array,
+// or else its command. A part of the key is [Any] if it was not loaded for a queued job at startup.
 func KeyOf(j *entropy.Job) Key {
 	s, user := &j.Spec, Hash(User(j))
 	if j.Version == 0 && j.Principal == "" {
@@ -43,8 +43,8 @@ func KeyOf(j *entropy.Job) Key {
 	return Key{}
 }
 
-// User returns the person who owns a job. Tokens, schedules and rules all count as the user "",
-// because each may run too few jobs to reveal anything.
+// User returns the person who owns a job. Tokens, schedules and rules all count as the user "", because each may run
+// too few jobs to show that a worker is failing.
 func User(j *entropy.Job) string {
 	if name, ok := strings.CutPrefix(j.Principal, string(entropy.RolePerson)+":"); ok {
 		return name
@@ -65,13 +65,13 @@ func Hash(words ...string) ID {
 	return max(h, Other+1)
 }
 
-// Scope is a set of works.
+// Scope is a set of works, which are groups of similar jobs.
 type Scope struct {
-	Only   []ID // nil means all but Except
+	Only   []ID // if nil, the scope has every work that is not in Except
 	Except []ID
 }
 
-// Has reports whether a work is in the scope.
+// Has reports whether the scope contains the given work ID.
 func (s *Scope) Has(work ID) bool {
 	if s.Only != nil {
 		return work == Any || slices.Contains(s.Only, work)
@@ -79,29 +79,30 @@ func (s *Scope) Has(work ID) bool {
 	return !slices.Contains(s.Except, work)
 }
 
-// Brake keeps some of a tenant's jobs from a worker, except for one probe at a time.
+// Brake stops some of a tenant's jobs from being assigned to a worker, except for one probe job at a time that tests
+// the worker.
 type Brake struct {
 	Worker entropy.WorkerID
 	Tenant string
 	User   ID
 	Works  Scope
-	GPUs   []int // the indexes of the GPUs that it holds back; nil means that it is for jobs without GPUs
+	GPUs   []int // the indexes of the affected GPUs; if nil, the brake applies to jobs without GPUs
 
 	Until        time.Time // no job starts before this
 	FragileUntil time.Time // like Until, for jobs that would not be retried after a failure
-	AllFragile   bool      // failures end even the jobs that allow retries
+	AllFragile   bool      // the failures are permanent even for jobs that allow retries
 
 	Failures    int    // the number of failed jobs that justify the brake
-	Quarantined bool   // a quarantine has confirmed it
+	Quarantined bool   // a quarantine has confirmed the brake
 	Reason      string // human-readable; identifies no job
 }
 
-// Covers reports whether the brake is for the tenant's jobs of a key.
+// Covers reports whether the brake applies to a job with key k. onGPU says whether the job uses a GPU.
 func (b *Brake) Covers(k Key, onGPU bool) bool {
 	return b.User == Any || (k.User == Any || k.User == b.User) && onGPU == (b.GPUs != nil) && b.Works.Has(k.Work)
 }
 
-// Outweighs reports whether b stays in force rather than o, if too many workers are braked.
+// Outweighs reports whether b takes priority over o when too many workers are braked and some brakes must be ignored.
 func (b *Brake) Outweighs(o *Brake) bool {
 	if b.Quarantined != o.Quarantined {
 		return b.Quarantined
@@ -116,7 +117,7 @@ type Slow struct {
 	Works  Scope
 }
 
-// Set is all brakes at one moment. It is immutable.
+// Set is an immutable snapshot of all brakes.
 type Set struct {
 	Brakes []Brake
 	Slow   []Slow

@@ -2,8 +2,9 @@ package incident
 
 import "strings"
 
-// Lasts reports whether a deviation stays open until an event ends it. The others describe a single point in time.
-// An unusual value lasts only if it is an alarm at the quiet setting.
+// Lasts reports whether a deviation stays open until an event ends it. The others describe a single point in time. A
+// deviation on the "value" channel stays open only if quiet is true, meaning that it raises an alarm even at the
+// "quiet" sensitivity.
 func Lasts(channel string, quiet bool) bool {
 	switch channel {
 	case "unseen", "transition", "sequence", "schedule":

@@ -13,15 +13,16 @@ const MaxAge = 30 * 24 * time.Hour
 
 // Rule says how an alarm is grouped with others.
 type Rule struct {
-	ID string // the same when the alarm is raised again
-	// Topics are what the alarm is about. It joins an incident that covers one of them, or else begins one.
+	ID string // identifies the alarm; it stays the same when the alarm is raised again
+	// Topics are what the alarm is about. The alarm joins an incident that covers one of them, or else begins a new incident.
 	Topics []string
-	// Covers are the topics that its incident covers, each for so long after the incident began.
+	// Covers maps each topic that the alarm's incident covers to how long it does so, counted from the start of the incident.
 	Covers map[string]time.Duration
-	// Symptom says that the alarm names no cause. It neither widens nor prolongs the incident of an alarm that does.
+	// Symptom marks an alarm that does not identify a cause. When it joins the incident of an alarm that does, it neither
+	// adds topics to that incident nor keeps it open.
 	Symptom bool
-	Lasts   bool          // it is open until it is resolved; otherwise it describes a moment
-	Wait    time.Duration // how long an incident that it begins gathers alarms before it is announced
+	Lasts   bool          // the alarm stays open until it is resolved; otherwise it is momentary
+	Wait    time.Duration // if the alarm begins an incident, how long to collect more alarms before announcing it
 	Hold    time.Duration // how long such an incident must be quiet before it ends
 }
 
@@ -30,7 +31,7 @@ type Alarm[T any] struct {
 	Rule
 	Value   T
 	Open    bool
-	Outcome string // how it ended, for people
+	Outcome string // a human-readable description of how the alarm ended
 }
 
 // Incident is a group of alarms.
@@ -39,7 +40,7 @@ type Incident[T any] struct {
 	Announced bool        // the caller sets this
 
 	byID           map[string]*Alarm[T]
-	open           int // the open alarms that prolong it
+	open           int // the number of open alarms that keep the incident from ending
 	began, changed time.Time
 	hold           time.Duration
 }
@@ -49,7 +50,7 @@ func (x *Incident[T]) Due(now time.Time) bool {
 	return !x.Announced && now.Sub(x.began) >= x.Alarms[0].Wait
 }
 
-// Quiet reports whether no open alarm prolongs the incident.
+// Quiet reports whether all alarms that keep the incident open have been resolved.
 func (x *Incident[T]) Quiet() bool { return x.open == 0 }
 
 // Ended reports whether the incident has been quiet for long enough.
@@ -72,8 +73,7 @@ func (x *Incident[T]) setOpen(a *Alarm[T], open bool, now time.Time) {
 	a.Open = open
 }
 
-// Tracker follows the incidents of one audience. Every call may be repeated with the same result.
-// It is not safe for concurrent use.
+// Tracker groups alarms into incidents for one recipient. Its methods are idempotent. It is not safe for concurrent use.
 type Tracker[T any] struct {
 	all     []*Incident[T]
 	byAlarm map[string]*Incident[T]
@@ -93,7 +93,7 @@ func NewTracker[T any]() *Tracker[T] {
 // Incidents returns the incidents that have not been forgotten, oldest first.
 func (t *Tracker[T]) Incidents() []*Incident[T] { return t.all }
 
-// Find returns the incident that an alarm belongs to, or nil if it would begin one.
+// Find returns the incident that an alarm belongs to, or nil if it would begin a new incident.
 func (t *Tracker[T]) Find(r *Rule, now time.Time) *Incident[T] {
 	if x := t.byAlarm[r.ID]; x != nil && !x.Ended(now) {
 		return x
@@ -106,7 +106,7 @@ func (t *Tracker[T]) Find(r *Rule, now time.Time) *Incident[T] {
 	return nil
 }
 
-// Raise adds an alarm to its incident. A new incident takes over the symptoms that it covers and that are not announced yet.
+// Raise adds an alarm to its incident. A new incident absorbs any unannounced symptom alarms whose topics it covers.
 func (t *Tracker[T]) Raise(r Rule, value T, now time.Time) *Incident[T] {
 	a := &Alarm[T]{Rule: r, Value: value}
 	if x := t.Find(&r, now); x != nil {

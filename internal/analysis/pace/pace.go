@@ -13,7 +13,7 @@ import (
 const (
 	// Shortest is the lower bound of the interval.
 	Shortest = time.Minute
-	// Longest is its upper bound.
+	// Longest is the upper bound of the interval.
 	Longest = 6 * time.Hour
 
 	// PriorCost is the assumed cost of a save until one has been measured.
@@ -26,7 +26,7 @@ const (
 	// cut erases.
 	RecordInterval = 5 * time.Minute
 
-	// memory is the uptime after which an observation has 1/e of its weight.
+	// memory is the time constant of a History's decay: after this much uptime, an observation has 1/e of its weight.
 	memory = 14 * 24 * time.Hour
 )
 
@@ -39,8 +39,8 @@ func Interval(cost, mtbf time.Duration) time.Duration {
 // History estimates a host's failure rate. Old observations fade, so that the estimate follows
 // a power supply that gets better or worse. The zero value is a new host.
 type History struct {
-	Uptime   float64 `json:"uptime"`   // weighted, in seconds
-	Failures float64 `json:"failures"` // weighted
+	Uptime   float64 `json:"uptime"`   // in seconds, with exponential decay
+	Failures float64 `json:"failures"` // a count, with exponential decay
 }
 
 // Ran records a period without a failure.
@@ -64,7 +64,8 @@ type Cost struct {
 	Mean  time.Duration `json:"mean"`
 }
 
-// Measured records a save. The first four are averaged; each later one weighs a quarter.
+// Measured records the duration of a save. The first four are averaged, and each later one enters a moving average
+// with weight 1/4.
 func (c *Cost) Measured(d time.Duration) {
 	c.Saves++
 	c.Mean += (max(d, 0) - c.Mean) / time.Duration(min(c.Saves, 4))

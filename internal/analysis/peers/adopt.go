@@ -15,8 +15,9 @@ type adopted struct {
 
 const adoptedOutcome = "it was accepted as normal"
 
-// Adopt ends the alarms about an entity's step, and their remedies. A stuck attempt may then run on, and a slow or
-// fast worker may stay so. Failures are never normal: new ones raise a new alarm.
+// Adopt accepts the current behavior of an entity's step as normal, and ends its alarms and their remedies. A stuck
+// attempt may then keep running, and a slow or fast worker may keep its speed. Failures are never normal: new ones
+// raise a new alarm.
 func (m *Monitor) Adopt(entity, step string, now time.Time) {
 	for _, a := range m.running {
 		if a.stuck.isAbout(entity, step) {
@@ -59,7 +60,8 @@ func (a *alarm) isAbout(entity, step string) bool {
 	return entity == entropy.Entity(entropy.KindWorker, string(a.Worker))
 }
 
-// restoreAdoption marks the running attempt whose alarm an event has ended as adopted.
+// restoreAdoption replays the event that ended a running attempt's alarm. If a user had accepted the attempt's
+// duration as normal, it marks the attempt as adopted.
 func (m *Monitor) restoreAdoption(e *entropy.Event) {
 	var r entropy.RecoveredAttrs
 	_, id := entropy.SplitEntity(e.EntityID)

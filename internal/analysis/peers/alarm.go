@@ -13,10 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Model is the tag detected_by of this package's events.
+// Model is the value of the detected_by tag in this package's events.
 const Model = "peers.v1"
 
-// maxBits caps an alarm's surprise, as in the analyzer.
+// maxBits caps an alarm's surprise score, in bits, as in the analyzer.
 const maxBits = 64
 
 // How an alarm ends; see [entropy.RecoveredAttrs].
@@ -30,13 +30,13 @@ const (
 type alarm struct {
 	Alarm
 	from, raised time.Time
-	times        int // how often it was raised
+	times        int // how many times the alarm was raised
 	p, limit     float64
 	n            int
 	examples     []string
 
 	remedy     entropy.Restriction  // for a worker's alarm, the restriction to apply
-	assignment entropy.AssignmentID // of a stuck job
+	assignment entropy.AssignmentID // for an alarm about a stuck job, its assignment
 	name       string               // that job's name, or ""
 	restart    bool                 // that job may be restarted
 }
@@ -60,7 +60,7 @@ func (a *alarm) event(typ string, now time.Time) entropy.Event {
 	return e
 }
 
-// step keeps the alarms of different tenants about one worker apart.
+// step returns the step name for the alarm's events. It distinguishes the alarms of different tenants about the same worker.
 func (a *alarm) step() string {
 	if a.Channel == entropy.ChannelStuck || a.Tenant == entropy.DefaultTenant {
 		return "attempt"
@@ -68,10 +68,10 @@ func (a *alarm) step() string {
 	return "attempt@" + a.Tenant
 }
 
-// commands are the remedies by channel.
+// commands maps each alarm channel to the action command that remedies it.
 var commands = map[string]string{entropy.ChannelFailing: entropy.CommandQuarantineForTenant, entropy.ChannelSlow: entropy.CommandMarkSlow}
 
-// raise records an alarm, or records it again.
+// raise emits a deviation event for a new or repeated alarm.
 func (m *Monitor) raise(a *alarm, now time.Time) {
 	a.raised, a.from, a.p = now, a.from.UTC(), min(1, max(a.p, 1e-300))
 	a.times++
@@ -83,7 +83,7 @@ func (m *Monitor) raise(a *alarm, now time.Time) {
 	if command := commands[a.Channel]; command != "" {
 		d.Suggested = append(d.Suggested, entropy.SuggestedAction{Command: command, Reversible: true,
 			Args: encode(map[string]any{"worker_id": a.Worker, "tenant": a.Tenant})})
-		e.Tags["remedy"] = string(encode(a.remedy)) // for Restore
+		e.Tags["remedy"] = string(encode(a.remedy)) // Restore reads this tag after a restart
 	}
 	if a.Channel == entropy.ChannelFailing {
 		d.Direction = "worse"
@@ -98,7 +98,8 @@ func (m *Monitor) raise(a *alarm, now time.Time) {
 	m.out.Events = append(m.out.Events, e)
 }
 
-// end ends an alarm, if there is one. The outcome, if any, is for those who were told of the alarm.
+// end closes the alarm *open, if it is not nil. outcome is an optional explanation for the people who were notified of
+// the alarm.
 func (m *Monitor) end(open **alarm, how, outcome string, now time.Time) {
 	a := *open
 	if a == nil {
@@ -117,7 +118,7 @@ func (m *Monitor) end(open **alarm, how, outcome string, now time.Time) {
 func encode(v any) json.RawMessage {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(fmt.Sprintf("peers: encode %T: %v", v, err)) // its numbers are finite
+		panic(fmt.Sprintf("peers: encode %T: %v", v, err)) // cannot happen, because all numbers are finite
 	}
 	return b
 }
@@ -166,7 +167,8 @@ func (m *Monitor) Open(now time.Time) (all []entropy.Event) {
 	return all
 }
 
-// SetMuted notes which alarms are muted, by the IDs from [Monitor.Open]. One that outlasts its mute is raised again.
+// SetMuted notes which alarms are muted, by the IDs from [Monitor.Open]. An alarm that is still open when its mute
+// ends is raised again.
 func (m *Monitor) SetMuted(byID map[string]bool, now time.Time) {
 	m.eachAlarm(func(a *alarm) {
 		if muted, known := byID[a.event(entropy.EntropyDeviation, now).ID]; known && muted != a.Muted {

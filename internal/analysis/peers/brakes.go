@@ -14,21 +14,22 @@ import (
 )
 
 const (
-	// firstBrakePause doubles with each probe that fails, up to longestPause.
+	// firstBrakePause is a brake's initial pause before a probe job. The pause doubles with each failed probe, up to longestPause.
 	firstBrakePause = 2 * time.Second
 	// A job that would not be retried waits longer: firstFragilePause, tripled for each probe job that failed permanently.
 	firstFragilePause   = 5 * time.Second
 	longestFragilePause = 24 * time.Hour
-	// remedyTTL is how long a strike or a remedy lasts without new evidence. It spans the runs of a weekly job.
+	// remedyTTL is how long a strike (an unexplained failure) or a remedy lasts without new evidence. It is longer than
+	// the gap between two runs of a weekly job.
 	remedyTTL = 8 * 24 * time.Hour
-	// shownFor is how long a brake without an alarm is reported after its pause.
+	// shownFor is how long a brake that raised no alarm is still reported after its pause has ended.
 	shownFor = 10 * time.Minute
 )
 
 // ChannelBraked is the channel of an [Alarm] that only reports a brake. It raises no event.
 const ChannelBraked = "braked"
 
-// pause restarts the pause at a failure, and lengthens it if that was a probe.
+// pause restarts the brake's pause after the failure o. If the failed job was a probe, the pause is doubled.
 func (r *record) pause(o *outcome) {
 	if r.Braked && !o.Assigned.Before(r.Until) {
 		if r.Pause = min(2*r.Pause, longestPause); o.Verdict >= untried {
@@ -80,7 +81,7 @@ func (m *Monitor) reviewBrakes(now time.Time) {
 	for _, t := range m.tenants {
 		for _, s := range t.seats {
 			if m.reviewStrikes(s, now); s.haste.unsaved {
-				s.haste.unsaved, m.brakes = false, nil // so that the state is saved
+				s.haste.unsaved, m.brakes = false, nil // invalidating the brakes causes the state to be saved
 			}
 		}
 		t.failed = false
@@ -90,7 +91,8 @@ func (m *Monitor) reviewBrakes(now time.Time) {
 	}
 }
 
-// assessUnbraked engages the brakes that were withheld while the jobs had no other worker.
+// assessUnbraked reassesses the records that have enough strikes but no brake. A brake is withheld while the jobs have
+// no other worker, which may have changed.
 func (m *Monitor) assessUnbraked(now time.Time) {
 	for _, t := range m.tenants {
 		for _, s := range t.seats {
@@ -103,7 +105,7 @@ func (m *Monitor) assessUnbraked(now time.Time) {
 	}
 }
 
-// probeSoon shortens the pauses of a worker that may have been repaired.
+// probeSoon shortens the pauses of a worker's brakes, so that a worker that may have been repaired gets a probe job soon.
 func (m *Monitor) probeSoon(w entropy.WorkerID, now time.Time) {
 	for _, r := range m.braked {
 		if r.seat.worker == w {
@@ -136,8 +138,8 @@ func (m *Monitor) mirror(r *record) {
 	}
 }
 
-// inherited returns a quarantine whose evidence is unknown, as after a failover or an upgrade.
-// It holds all of the tenant's jobs, and any of them is a trial.
+// inherited returns a quarantine whose evidence is unknown, as after a failover or an upgrade. Such a quarantine
+// applies to all of the tenant's jobs, and any of them can serve as a trial job.
 func (m *Monitor) inherited(s *seat) *entropy.Restriction {
 	if q := m.restriction(s, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && !slices.ContainsFunc(s.records, (*record).accused) {
 		return q
@@ -145,7 +147,7 @@ func (m *Monitor) inherited(s *seat) *entropy.Restriction {
 	return nil
 }
 
-// SetAdvisory says whether remedies are off; see [brake.Set].
+// SetAdvisory sets whether remedies are off; see [brake.Set].
 func (m *Monitor) SetAdvisory(advisory bool) {
 	if advisory != m.advisory {
 		m.advisory, m.brakes = advisory, nil

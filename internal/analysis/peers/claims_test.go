@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// claims has a fault for each channel. It runs jobs that usually take some time, and returns the text that they justify.
+// claims maps each alarm channel to a function that simulates the matching fault, with jobs of the given usual
+// duration. The function returns the evidence text that the alarm should contain.
 var claims = map[string]func(l *lab, r *rand.Rand, usual time.Duration) string{
 	entropy.ChannelFailing: func(l *lab, r *rand.Rand, usual time.Duration) string {
 		good := 0

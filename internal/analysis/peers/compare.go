@@ -9,25 +9,27 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// peer is an owner's attempts in another place, oldest first and the running ones last. That is
-// another worker, or the GPUs without strikes of the same one.
+// peer holds an owner's attempts in one place that a record is compared with: another worker, or those GPUs of the
+// same worker that have no strikes. The attempts are ordered oldest first, with running ones last.
 type peer struct {
 	attempts []*outcome
 	suspect  bool
 }
 
 const (
-	// together is how much earlier a failure elsewhere may be and still explain a strike.
+	// together is the tolerance for simultaneous failures: a failure on another worker up to this long before a strike can
+	// still explain that strike.
 	together = 2 * time.Second
 	// maxPeers bounds the workers of one comparison. In a larger fleet they are an arbitrary sample.
 	maxPeers = 32
 	// turned is the number of consecutive failures after which a peer's earlier successes are ignored.
 	turned = 4
-	// streakLimit is the chance of a run of failures below which it raises an alarm.
+	// streakLimit is a significance threshold: consecutive failures raise an alarm only if their probability by chance is
+	// below it.
 	streakLimit = 1e-10
 )
 
-// peersOf returns the places that a record is compared with, in no order.
+// peersOf returns the attempts on the other workers and GPUs that r is compared with, in no particular order.
 func (m *Monitor) peersOf(r *record, now time.Time) (all []peer) {
 	gpus := r.gpus()
 	for _, s := range r.seat.tenant.seats {
@@ -55,8 +57,9 @@ func (m *Monitor) peersOf(r *record, now time.Time) (all []peer) {
 	return all
 }
 
-// failsElsewhere reports whether some work fails in most of the places that have run it since a strike. Each place has
-// one vote, so another broken worker that fails many jobs cannot outvote the healthy ones.
+// failsElsewhere reports whether the jobs in the given scope fail on most of the peers that have run them since the
+// given first strike. Each peer has one vote, so another broken worker that fails many jobs cannot outvote the healthy
+// ones.
 func failsElsewhere(peers []peer, works brake.Scope, first *outcome) bool {
 	votes, since := 0, first.Assigned.Add(-together)
 	for _, p := range peers {
@@ -83,7 +86,7 @@ func failsElsewhere(peers []peer, works brake.Scope, first *outcome) bool {
 	return votes > 0
 }
 
-// excuse drops the strikes of work that fails elsewhere too.
+// excuse drops the strikes caused by kinds of job that also fail on the peers, since the worker is not to blame for those.
 func (r *record) excuse(peers []peer) {
 	works, scope := r.works(), r.scope()
 	allFail := scope.Only == nil && failsElsewhere(peers, scope, &r.Strikes[0])
@@ -105,7 +108,8 @@ type finding struct {
 	p, limit                 float64
 }
 
-// streak tests a record's strikes, of which it has at least leastStrikes.
+// streak compares a record's strikes with its peers' results, and reports whether they justify an alarm. The record
+// must have at least leastStrikes strikes.
 func (r *record) streak(peers []peer, now time.Time) (f finding, significant bool) {
 	for i := range r.Strikes {
 		if v := r.Strikes[i].Verdict; v != deferred {
@@ -115,8 +119,8 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 		}
 	}
 	scope, gpus, long := r.scope(), r.gpus(), r.outlasted()
-	// If the work has run well here, the jobs may have turned bad instead, as in the second half of
-	// an array. Only a later job can tell.
+	// If similar jobs succeeded here earlier, the newer jobs may be at fault rather than the worker, as in a broken second
+	// half of an array. Only a later job on a peer can decide that.
 	var notBefore time.Time
 	wellHere := func(o outcome) bool { return !o.failed() && scope.Has(o.Work) && o.on(gpus) }
 	if slices.ContainsFunc(r.outcomes, wellHere) {
@@ -138,13 +142,13 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 	f.p = fisher(f.failed, f.attempts, f.peersFailed, f.peers)
 	f.limit = f.p
 	byChance := math.Pow(float64(f.peersFailed)/float64(max(f.peers, 1)), float64(f.failed)) > streakLimit
-	enough := f.failed >= leastFailures || f.failed >= leastStrikes && r.Credit == 0 && now.Sub(r.last().At) > longestPause // no probe jobs arrive
+	enough := f.failed >= leastFailures || f.failed >= leastStrikes && r.Credit == 0 && now.Sub(r.last().At) > longestPause // fewer suffice if no probes arrive
 	return f, !byChance && (f.blamed >= leastBlamed && r.seat.tenant.flaky <= float64(f.blamed) || f.witnessed && enough)
 }
 
-// share returns the most significant run of newest outcomes, if it is significant enough. It
-// finds a worker that fails only some jobs. The limit falls with the failures that retries have
-// cured elsewhere: a tenant whose jobs are flaky needs far more evidence.
+// share detects a worker that fails only some of its jobs. It tests each suffix of the record's outcomes, and returns
+// the most significant result if that passes the threshold. The threshold gets stricter as more failures elsewhere are
+// cured by a retry, so a tenant with flaky jobs needs far more evidence.
 func (r *record) share(peers func() []peer) (worst finding, found bool) {
 	var c finding
 	var tallies map[brake.ID][2]int
@@ -186,12 +190,12 @@ func (r *record) share(peers func() []peer) (worst finding, found bool) {
 	return worst, found
 }
 
-// counts reports whether an outcome is settled, and may be due to its worker.
+// counts reports whether an outcome counts as evidence: its verdict is final, and may be due to its worker.
 func (o *outcome) counts() bool {
 	return o.Verdict == succeeded || o.Verdict >= blamed && o.Verdict != broken
 }
 
-// tally returns the failures and attempts of the peers that are not suspect, by work.
+// tally counts the failures and attempts on the peers that are not themselves suspect, for each group of similar jobs.
 func tally(peers []peer) map[brake.ID][2]int {
 	tallies := make(map[brake.ID][2]int)
 	for _, p := range peers {
@@ -207,7 +211,8 @@ func tally(peers []peer) map[brake.ID][2]int {
 	return tallies
 }
 
-// inRun reports whether no peer has succeeded with some work since the worker last failed it.
+// inRun reports whether a job with this work ID has failed here before, and no such job has succeeded on another
+// worker since. The failures may then be a series of broken jobs.
 func (r *record) inRun(work brake.ID) bool {
 	for _, last := range slices.Backward(r.outcomes) {
 		if last.Verdict < untried || last.Work != work {
@@ -224,7 +229,7 @@ func (r *record) inRun(work brake.ID) bool {
 	return false
 }
 
-// alone reports whether a record's jobs have no other place to run.
+// alone reports whether a record's jobs have no other worker or GPU to run on.
 func (m *Monitor) alone(r *record) bool {
 	for id, w := range m.workers {
 		if id != r.seat.worker && w.State != entropy.WorkerLeft || id == r.seat.worker && r.Owner.OnGPU && len(w.GPUs()) > len(r.gpus()) {

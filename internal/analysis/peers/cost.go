@@ -11,12 +11,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// loss is a job that failed for good on a failing worker.
+// loss is a job that failed permanently on a failing worker.
 type loss struct {
 	Job  entropy.JobID
 	Name string
-	// Manual keeps it out of the retry command: an actor would spawn its jobs again, the run of a schedule may be
-	// outdated or overlap another, and the command takes only numbers.
+	// Manual excludes the job from the suggested retry command. A retried actor would spawn its jobs again, a scheduled
+	// run may be outdated or overlap another, and the command accepts only job numbers.
 	Manual bool `json:",omitempty"`
 }
 
@@ -56,10 +56,10 @@ func (r *record) loseAll() {
 	}
 }
 
-// noteRetry notes that a new job runs an old one again.
+// noteRetry records that the given job has been retried as a new job.
 func (m *Monitor) noteRetry(old entropy.JobID) {
 	if m.retried.add(old); len(m.braked) > 0 {
-		m.brakes = nil // so that the state is saved
+		m.brakes = nil // invalidating the brakes causes the state to be saved
 	}
 }
 
@@ -92,8 +92,8 @@ func (m *Monitor) failingAdvice(s *seat, run string) string {
 	return strings.Join(append(parts, m.cost(s, run)...), "; ")
 }
 
-// cost names the jobs that an alarm has cost and nobody has retried. The command that does lists them itself, so it can
-// never select others.
+// cost describes the jobs that failed permanently on a failing worker and have not been retried. The suggested retry
+// command lists them by number, so that it cannot select other jobs.
 func (m *Monitor) cost(s *seat, run string) (parts []string) {
 	var numbers, manual []string
 	for _, l := range m.unretried(s) {

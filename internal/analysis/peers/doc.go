@@ -1,5 +1,5 @@
-// Package peers compares workers with each other on the same work, and running jobs with their
-// earlier runs. It brakes the workers and GPUs on which jobs fail, finds slow and implausibly fast
+// Package peers compares workers with each other on the same work (a group of similar jobs), and running jobs with
+// their earlier runs. It brakes (throttles) the workers and GPUs on which jobs fail, finds slow and implausibly fast
 // workers and stuck jobs, follows the trials of restricted workers, and estimates how long jobs take.
 //
 // All evidence belongs to one tenant. The package is pure: it is told every change of a job or

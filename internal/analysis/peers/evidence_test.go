@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// succeed lets a job run for a second.
+// succeed records a successful one-second run of a job.
 func succeed(m *Monitor, j *entropy.Job, now time.Time) {
 	m.Job(j, now)
 	m.Job(done(j, now.Add(time.Second)), now.Add(time.Second))

@@ -9,18 +9,18 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// LeastRunsExpected is how many runs an 80 % range needs: the next run lies between the shortest
-// and the longest of nine with that probability.
+// LeastRunsExpected is the number of earlier runs needed for an 80% prediction interval: the next run lies between the
+// shortest and the longest of nine with that probability.
 const LeastRunsExpected = 9
 
-// Forecast is what is known about the duration of one job or array. It shares nothing with the monitor.
+// Forecast holds the data for estimating the duration of one job or array. It shares no memory with the monitor.
 type Forecast struct {
 	runs    []time.Duration // sorted
-	elapsed []time.Duration // of the attempts that run
+	elapsed []time.Duration // the time so far of each running attempt
 	waiting int             // members that have not started
 }
 
-// Forecast returns what is known about a job or array that has not ended.
+// Forecast returns the data for estimating the duration of an unfinished job or array.
 func (m *Monitor) Forecast(j *entropy.Job, now time.Time) Forecast {
 	f := Forecast{runs: m.works.recall(keyOf(j)).durations(arrayOf(j), LeastRunsExpected)}
 	if len(f.runs) < LeastRunsExpected {
@@ -52,7 +52,7 @@ func (m *Monitor) Forecast(j *entropy.Job, now time.Time) Forecast {
 	return f
 }
 
-// allowFor scales the runs to a worker that has always been much slower than usual.
+// allowFor scales up the earlier durations if the given worker has always been much slower than usual.
 func (f *Forecast) allowFor(w *work, worker entropy.WorkerID) {
 	p, usual := w.paces[worker], f.runs[len(f.runs)/2]
 	if p == nil || p.runs < leastPeers || p.shortest < slowFactor*usual {
@@ -66,8 +66,8 @@ func (f *Forecast) allowFor(w *work, worker entropy.WorkerID) {
 	slices.Sort(f.runs)
 }
 
-// grantedSlots returns in how many slots an array's recent grants take turns. Without grants,
-// each assigned member has its own.
+// grantedSlots returns the total number of worker slots shared by the array's members that were recently assigned
+// through grants. Without grants, each assigned member has a slot of its own.
 func (m *Monitor) grantedSlots(array *entropy.Job, now time.Time) (slots int) {
 	if t := m.tenants[array.TenantName()]; t != nil {
 		for _, s := range t.seats {
@@ -79,8 +79,8 @@ func (m *Monitor) grantedSlots(array *entropy.Job, now time.Time) (slots int) {
 	return slots
 }
 
-// Range returns the 80 % range of the next duration, given at least [LeastRunsExpected] sorted
-// earlier ones. The next of n exchangeable values lies below the k-th with probability k/(n+1).
+// Range returns the 80% prediction interval of the next duration, given at least [LeastRunsExpected] sorted earlier
+// ones. The next of n exchangeable values lies below the k-th with probability k/(n+1).
 func Range(sorted []time.Duration) (low, high time.Duration) {
 	at := func(p float64) time.Duration {
 		rank := min(max(p*float64(len(sorted)+1)-1, 0), float64(len(sorted)-1))
@@ -108,7 +108,7 @@ func (f *Forecast) Expected(now time.Time) *entropy.Expected {
 	return x
 }
 
-// remaining returns at least two equally likely times until the end, sorted.
+// remaining returns a sorted sample of at least two equally likely values for the remaining time.
 func (f *Forecast) remaining() (ends []time.Duration) {
 	if f.waiting == 0 && len(f.elapsed) == 1 {
 		for _, d := range f.runs {
@@ -131,13 +131,13 @@ func (f *Forecast) remaining() (ends []time.Duration) {
 
 const (
 	replays = 199
-	// A replay follows at most maxSlots slots, and the last lastRounds jobs of each. Earlier jobs take the mean duration.
+	// A replay simulates at most maxSlots slots, and the last lastRounds jobs of each. Earlier jobs take the mean duration.
 	maxSlots   = 32
 	lastRounds = 8
 )
 
-// replay plays the rest of the work once, on as many slots as it has now, and returns how long
-// that takes. It draws from a resample of the runs, which allows for how few they are.
+// replay simulates the remaining jobs once, on the slots now in use, and returns how long they take. It draws
+// durations from a bootstrap resample of the earlier runs, to reflect the uncertainty of a small sample.
 func (f *Forecast) replay(random *splitMix) time.Duration {
 	pool := slices.Clip(f.runs)
 	free := make([]time.Duration, min(len(f.elapsed), maxSlots))
@@ -146,7 +146,7 @@ func (f *Forecast) replay(random *splitMix) time.Duration {
 		if shorter, _ := slices.BinarySearch(f.runs, elapsed); shorter < len(f.runs) {
 			free[i] = f.runs[shorter+random.below(len(f.runs)-shorter)] - elapsed
 		}
-		if len(f.runs) < MaxRuns && elapsed > 0 { // short runs end first, so the first to have ended are too short by themselves
+		if len(f.runs) < MaxRuns && elapsed > 0 { // short runs end first, so the finished runs alone would underestimate the duration
 			pool = append(pool, elapsed+free[i])
 		}
 	}
@@ -161,7 +161,7 @@ func (f *Forecast) replay(random *splitMix) time.Duration {
 		free[slices.Index(free, slices.Min(free))] += runs[random.below(len(runs))]
 	}
 	const century = 100 * 365 * 24 * float64(time.Hour)
-	// The mean of the jobs that are skipped varies too: as that of one resample, scaled to their number.
+	// The mean duration of the skipped jobs also varies. Model that by the deviation of one resample's mean, scaled to their number.
 	other := 0.0
 	for range runs {
 		other += float64(runs[random.below(len(runs))]) / float64(len(runs))

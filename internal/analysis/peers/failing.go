@@ -23,7 +23,7 @@ const (
 	quickly = time.Minute
 )
 
-// settle forgets a job's open failures: it has ended, or has failed elsewhere too.
+// settle forgets a job's unresolved failures, because the job has ended or has also failed elsewhere.
 func (m *Monitor) settle(j *entropy.Job) {
 	t := m.tenants[j.TenantName()]
 	for i := 0; t != nil && i < len(j.Attempts); i++ {
@@ -66,8 +66,8 @@ func (m *Monitor) succeeded(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	})
 }
 
-// eachFailure calls f with a job's failures before an attempt, one for each record. It skips
-// those that an alarm has accounted for.
+// eachFailure calls f with a job's failed attempts other than the given one, at most once per record. It skips
+// failures that an earlier alarm has already covered.
 func (m *Monitor) eachFailure(j *entropy.Job, before *entropy.Attempt, now time.Time, f func(*record, outcome)) {
 	var seen []*record
 	for i := range j.Attempts {
@@ -83,7 +83,7 @@ func (m *Monitor) eachFailure(j *entropy.Job, before *entropy.Attempt, now time.
 	}
 }
 
-// passing reports whether a worker gave an attempt back for a transient reason.
+// passing reports whether a worker released an attempt for a transient reason.
 func passing(j *entropy.Job, t *entropy.Attempt) bool {
 	return t.End == entropy.EndReleased && !j.Excludes(t.WorkerID)
 }
@@ -120,7 +120,7 @@ func (m *Monitor) failed(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	case len(s.open) < maxOpen:
 		s.open[j.ID] = t.AssignmentID
 	}
-	if j.State == entropy.Failed && o.Verdict != broken && j.Root() == j.ID { // an actor deals with its descendants
+	if j.State == entropy.Failed && o.Verdict != broken && j.Root() == j.ID { // only root jobs are listed, because an actor handles its descendants' failures
 		o.Lost = lossOf(j)
 	}
 	if r.add(o); o.Verdict != broken {
@@ -166,7 +166,8 @@ func (m *Monitor) struck(r *record, j *entropy.Job, o outcome, now time.Time) {
 	}
 }
 
-// reassess is assess for a record that has changed.
+// reassess assesses a record that has changed, invalidates the cached brakes if necessary, and updates the worker's
+// quarantine.
 func (m *Monitor) reassess(r *record, now time.Time) {
 	if r.Braked || r.accused() {
 		m.brakes = nil
@@ -224,9 +225,9 @@ func (m *Monitor) testShare(r *record, now time.Time) {
 	m.reassess(r, now)
 }
 
-// accuse adds a record to its worker's alarm, and raises that if it is new.
+// accuse adds a record to its worker's "failing" alarm, and raises the alarm if it is new.
 func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
-	// A worker that still fails as often passes its trial with a probability of about 2 %.
+	// Choose the number of trial jobs so that a worker with an unchanged failure rate passes them all with a probability of about 2%.
 	trials := math.Ceil(math.Log(0.02) / math.Log(1-float64(f.failed)/float64(f.attempts+1)))
 	r.Trials, r.Credit = min(max(int(trials), entropy.ProbationJobs), maxTrials), 0
 	m.setBrake(r, true)
@@ -254,7 +255,7 @@ func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	m.raise(a, now)
 }
 
-// acquit clears a record. The worker's alarm and quarantine end with the last accused record.
+// acquit clears a record's strikes. If no other record supports the worker's alarm, the alarm and the quarantine end.
 func (m *Monitor) acquit(r *record, why string, now time.Time) {
 	s, accused := r.seat, r.accused()
 	if m.clear(r); accused && !slices.ContainsFunc(s.records, (*record).accused) {
@@ -262,7 +263,7 @@ func (m *Monitor) acquit(r *record, why string, now time.Time) {
 	}
 }
 
-// clear forgets a record's strikes. Its failures still explain those of others, but cannot raise another alarm.
+// clear forgets a record's strikes. Its failures still explain failures on other workers, but cannot raise another alarm.
 func (m *Monitor) clear(r *record) {
 	if r.accused() {
 		m.brakes = nil

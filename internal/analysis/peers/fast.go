@@ -15,13 +15,13 @@ import (
 type haste struct {
 	Works []hastyWork
 	Runs  int       // number of runs that the newest alarm covers
-	Since time.Time // the start of the first of them
+	Since time.Time // when the first of those runs started
 
 	unsaved bool
 }
 
-// hastyWork describes a work whose runs were implausibly short. It is kept after its alarm ends, because those runs
-// stay in the journal.
+// hastyWork describes a group of similar jobs whose runs were implausibly short. It is kept after its alarm ends,
+// because those runs stay in the journal.
 type hastyWork struct {
 	Work          Work
 	Takes, Others time.Duration // the duration on this worker, and a lower bound for other workers
@@ -39,7 +39,7 @@ func (h *haste) find(k Work) *hastyWork {
 	return nil
 }
 
-// foundHasty adds a work to its worker's alarm, and raises that if it is new.
+// foundHasty adds the job group k to its worker's alarm about implausibly fast runs, and raises the alarm if it is new.
 func (m *Monitor) foundHasty(s *seat, k Work, p *pace, others time.Duration, peers int, now time.Time) {
 	h, since := &s.haste, time.Unix(0, p.since)
 	h.Works = slices.DeleteFunc(h.Works, func(x hastyWork) bool { return x.Work == k })
@@ -91,17 +91,17 @@ func (m *Monitor) paced(s *seat, k Work, w *work, x *sample, j *entropy.Job, now
 // fastAdvice says how many results are in doubt, and how to find them.
 func (s *seat) fastAdvice() string {
 	h := &s.haste
-	if h.Since.IsZero() { // after a failover
+	if h.Since.IsZero() { // the start time is unknown after a failover
 		return "check all of its recent results"
 	}
-	// Unlike jobs, sacct selects by worker and lists the members of arrays. It reads times in the local zone.
-	// It names no tenant, because an admin gets no message about the alarms of further tenants until the incident ends.
+	// Suggest sacct because, unlike "entropy jobs", it filters by worker and lists array members. It parses times in the local zone. The
+	// command covers all tenants, because an admin is not notified of other tenants' alarms until the incident ends.
 	return fmt.Sprintf("%s may have done nothing so far; check the results of all that this lists: TZ=UTC %s", human.Count(h.Runs, "job"),
 		shell.Words("entropy", "sacct", "-aX", "-N", string(s.worker), "-s", "CD",
 			"-S", h.Since.UTC().Format("2006-01-02T15:04:05"), "-E", "now", "-o", "JobID%20,JobName,Account,User,Elapsed"))
 }
 
-// wasHasty reports whether an earlier run is one of those that raised an alarm.
+// wasHasty reports whether an earlier run is one of the implausibly short runs that raised an alarm.
 func (m *Monitor) wasHasty(k Work, x *sample) bool {
 	t := m.tenants[k.Tenant]
 	if t == nil || t.seats[x.worker] == nil {
@@ -111,7 +111,7 @@ func (m *Monitor) wasHasty(k Work, x *sample) bool {
 	return h != nil && x.took < h.Others/slowFactor
 }
 
-// loadHaste restores the paces of the works that were still hasty when they were saved.
+// loadHaste restores a worker's timing state for the job groups that were still implausibly fast when the state was saved.
 func (m *Monitor) loadHaste(s *seat, saved haste) {
 	s.haste = saved
 	for _, h := range saved.Works {
@@ -129,7 +129,7 @@ func (m *Monitor) loadHaste(s *seat, saved haste) {
 	}
 }
 
-// forgetHaste drops the paces behind a worker's alarm, so that further short runs raise a new one.
+// forgetHaste discards the timings that caused a worker's "fast" alarm, so that further short runs raise a new alarm.
 func (m *Monitor) forgetHaste(s *seat) {
 	for i := range s.haste.Works {
 		if h := &s.haste.Works[i]; !h.Over && !slices.Contains(s.adopted.Fast, h.Work) {
@@ -139,8 +139,8 @@ func (m *Monitor) forgetHaste(s *seat) {
 	}
 }
 
-// doubtful reports whether a trial job succeeded too fast to show that its worker is repaired.
-// Work that has not run elsewhere is compared with the other jobs that the brake covers.
+// doubtful reports whether a trial job succeeded too fast to show that its worker is repaired. A kind of job that has
+// not run elsewhere is compared with the other jobs that the brake covers.
 func (m *Monitor) doubtful(r *record, trial *outcome, now time.Time) bool {
 	if !r.accused() {
 		return false

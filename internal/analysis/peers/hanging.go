@@ -8,14 +8,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// ChannelHanging is the channel of an [Alarm] about a worker on which jobs reach their time limit.
-// Those are Entropy's own kills, so it raises no event and has no remedy.
+// ChannelHanging is the channel of an [Alarm] about a worker on which jobs reach their time limit. Entropy itself
+// kills those jobs, so the alarm raises no event and has no remedy.
 const ChannelHanging = "hanging"
 
 // timeout is an attempt that reached its time limit.
 type timeout struct {
 	outcome
-	explained bool // the same work has succeeded in the same place since
+	explained bool // a similar job has since succeeded on the same worker or GPU
 }
 
 func (r *record) timedOut(o outcome) {
@@ -46,8 +46,8 @@ func (m *Monitor) hanging() (all []Alarm) {
 	return all
 }
 
-// hangs returns the evidence that a worker causes its timeouts, or "". They must not all have
-// overlapped, because neighbors in an array are often alike and start together.
+// hangs returns the evidence that a worker causes its timeouts, or "". The timed-out attempts must not all have
+// overlapped in time, because neighbors in an array are often alike and start together.
 func (r *record) hangs() string {
 	open := slices.DeleteFunc(slices.Clone(r.timeouts), func(t timeout) bool { return t.explained })
 	if len(open) < leastFailures || open[len(open)-1].Assigned.Before(open[0].At) {

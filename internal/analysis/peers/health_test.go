@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// lab runs jobs one after another on the workers good and bad.
+// lab runs jobs one after another on two workers, named "good" and "bad".
 type lab struct {
 	*Monitor
 	now  time.Time
@@ -31,7 +31,7 @@ func (l *lab) start(w entropy.WorkerID, name string, gpus ...entropy.GPUShare) *
 	return j
 }
 
-// run runs a job, which fails if it has a reason to.
+// run runs a job on worker w. The job fails if a failure reason is given.
 func (l *lab) run(w entropy.WorkerID, name string, takes time.Duration, reason entropy.Reason, gpus ...entropy.GPUShare) *entropy.Job {
 	j := l.start(w, name, gpus...)
 	l.now = l.now.Add(takes)
@@ -42,7 +42,7 @@ func (l *lab) run(w entropy.WorkerID, name string, takes time.Duration, reason e
 	return j
 }
 
-// quarantine lets differently named jobs fail on bad only.
+// quarantine gets the worker "bad" quarantined, by running differently named jobs that fail only there.
 func (l *lab) quarantine(t *testing.T, gpus ...entropy.GPUShare) {
 	t.Helper()
 	for i := range leastFailures {

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// Monitor holds the evidence. It is not safe for concurrent use.
+// Monitor collects the outcomes and durations of jobs, and raises alarms about workers and stuck jobs. It is not safe
+// for concurrent use.
 type Monitor struct {
 	workers map[entropy.WorkerID]*entropy.Worker
 	tenants map[string]*tenant
@@ -22,13 +23,13 @@ type Monitor struct {
 	watched bool // see RequireHeartbeats
 
 	braked      []*record
-	brakes      *brake.Set // nil after a change
+	brakes      *brake.Set // the cached result of Brakes; nil after a change
 	advisory    bool
 	retried     jobSet // jobs that were retried as new jobs
 	failedChild jobSet // jobs with a failed child; their own failures are no evidence against their workers
 }
 
-// Output is what a [Monitor] has decided.
+// Output holds the decisions of a [Monitor] that the caller must record or apply.
 type Output struct {
 	Events  []entropy.Event // deviations and their ends, to be recorded in order
 	Changes []Change
@@ -41,7 +42,7 @@ type Change struct {
 	Restriction entropy.Restriction
 }
 
-// Refund names a failure that was its worker's fault.
+// Refund identifies a failed attempt that was its worker's fault, and so should not count against the job's retry limit.
 type Refund struct {
 	Job        entropy.JobID
 	Assignment entropy.AssignmentID
@@ -63,10 +64,10 @@ type seat struct {
 	used   time.Time
 
 	records []*record
-	running []*attempt                             // the running attempts that have peers
+	running []*attempt                             // the running attempts that can be compared with other workers
 	lost    []loss                                 // jobs that failed permanently, for the failing alarm
-	slowAt  []brake.ID                             // the works of the slow alarm
-	open    map[entropy.JobID]entropy.AssignmentID // failures of jobs that have not ended an attempt elsewhere
+	slowAt  []brake.ID                             // the job groups that the "slow" alarm covers
+	open    map[entropy.JobID]entropy.AssignmentID // jobs that failed here and have not yet finished an attempt elsewhere
 	timings []timing                               // the newest maxTimings, oldest first
 	failing *alarm
 	slow    *alarm
@@ -74,14 +75,14 @@ type seat struct {
 	haste   haste
 	adopted adopted
 
-	granted *entropy.Job // the newest grant
+	granted *entropy.Job // the job most recently assigned through a grant
 
-	lastPause time.Duration // of the last quarantine
-	released  time.Time     // when that ended
+	lastPause time.Duration // the pause between trial jobs in the last quarantine
+	released  time.Time     // when the last quarantine ended
 }
 
 const (
-	// forgetAfter is how long a seat without attempts keeps its evidence and its alarms.
+	// forgetAfter is how long a tenant's evidence and alarms about a worker are kept while the worker runs none of its jobs.
 	forgetAfter = 28 * 24 * time.Hour
 	// staleAfter is how long an alarm without a remedy stays open while the worker runs nothing for the tenant.
 	staleAfter    = 24 * time.Hour
@@ -95,7 +96,7 @@ func New() *Monitor {
 	return &Monitor{workers: make(map[entropy.WorkerID]*entropy.Worker), tenants: make(map[string]*tenant), running: make(map[entropy.JobID]*attempt)}
 }
 
-// Pending reports whether there is output to take.
+// Pending reports whether [Monitor.Take] would return any output.
 func (m *Monitor) Pending() bool { return len(m.out.Events)+len(m.out.Changes)+len(m.out.Refunds) > 0 }
 
 // Take returns the output since the last call.
@@ -129,7 +130,8 @@ func (s *seat) alarm(kind entropy.RestrictionKind) **alarm {
 	return &s.failing
 }
 
-// Changed follows a committed change of a job. Before is nil or zero for a new job.
+// Changed processes a committed change to a job. The argument before is the previous state, which is nil or zero for a
+// new job.
 func (m *Monitor) Changed(before, j *entropy.Job, now time.Time) {
 	switch {
 	case before != nil && before.State == entropy.Assigned && j.Lease == nil:
@@ -174,7 +176,7 @@ func (m *Monitor) started(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	}
 }
 
-// outcome returns a running attempt as evidence.
+// outcome describes a running attempt as an outcome, so that it can be used as evidence.
 func (a *attempt) outcome(now time.Time) *outcome {
 	if a.evidence == nil {
 		a.evidence = new(outcomeOf(a.job, attemptOf(a.job, a.id), underWay, now))
@@ -183,7 +185,8 @@ func (a *attempt) outcome(now time.Time) *outcome {
 	return a.evidence
 }
 
-// Ran is [Monitor.Job] for the end of an assignment that was never seen running: a grant, or one that was refused.
+// Ran is like [Monitor.Job], for an assignment that ended without ever being seen running: one that was part of a
+// grant, or that the worker refused.
 func (m *Monitor) Ran(j *entropy.Job, id entropy.AssignmentID, now time.Time) {
 	m.ended(&attempt{id: id, key: keyOf(j)}, j, now)
 	m.Job(j, now)
@@ -229,13 +232,13 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 	}
 }
 
-// hasPeers reports whether an attempt says something about its worker. A job that is bound to
-// its worker has no peers.
+// hasPeers reports whether an attempt can be used to compare its worker with others. It cannot if the job is bound to
+// that worker.
 func hasPeers(j *entropy.Job, t *entropy.Attempt) bool {
 	return len(t.Members) == 0 && j.Spec.Require[entropy.LabelWorker] == ""
 }
 
-// Worker follows a change of a worker, which must not change afterward.
+// Worker records a worker's new state. The caller must not modify w afterward.
 func (m *Monitor) Worker(w *entropy.Worker, now time.Time) { m.worker(w, false, now) }
 
 // Resumed is [Monitor.Worker] for a worker that a person has just resumed.
@@ -315,7 +318,7 @@ func (m *Monitor) Tick(now time.Time) {
 	}
 }
 
-// expire ends the strikes, alarms and remedies that have had no new evidence for long.
+// expire ends the strikes, alarms and remedies that have had no new evidence for a long time.
 func (m *Monitor) expire(s *seat, now time.Time) {
 	n := len(s.haste.Works)
 	if s.haste.Works = slices.DeleteFunc(s.haste.Works, func(h hastyWork) bool { return now.Sub(h.Last) > forgetAfter }); len(s.haste.Works) < n {
@@ -347,11 +350,11 @@ func (m *Monitor) expire(s *seat, now time.Time) {
 
 // Alarm is an open alarm.
 type Alarm struct {
-	Channel string // entropy.ChannelFailing, ChannelSlow, ChannelFast or ChannelStuck, or one of this package
+	Channel string // entropy.ChannelFailing, ChannelSlow, ChannelFast or ChannelStuck, or a channel of this package
 	Tenant  string
 	Worker  entropy.WorkerID
-	Job     entropy.JobID // of a stuck job
-	Label   string        // its number and name
+	Job     entropy.JobID // set if the alarm is about a stuck job
+	Label   string        // that job's number and name
 	Muted   bool
 	Why     string
 	Advice  string // what to do about it, or ""

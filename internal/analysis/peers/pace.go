@@ -7,17 +7,17 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// pace is how long one worker takes for one [Work]. Unlike the shared samples, it cannot be evicted by the many runs of a fast
-// worker.
+// pace tracks how long one worker takes for one [Work]. Unlike the shared samples, it cannot be evicted by the many
+// runs of a fast worker.
 type pace struct {
 	newest   [leastRuns]time.Duration // a ring buffer
 	runs     int
-	shortest time.Duration // of all runs
-	ended    int64         // of the newest run, in Unix nanoseconds
-	job      entropy.JobID // likewise
-	number   uint64        // of that job
-	streak   int           // the runs since their duration last dropped implausibly
-	since    int64         // the start of the first of those
+	shortest time.Duration // the shortest of all runs
+	ended    int64         // when the newest run ended, in Unix nanoseconds
+	job      entropy.JobID // the job of the newest run
+	number   uint64        // that job's number
+	streak   int           // the number of runs since the last implausible drop in duration
+	since    int64         // when the first run of the streak started
 	hasty    bool          // its runs are implausibly short, and do not count as samples
 }
 
@@ -28,7 +28,7 @@ const (
 	instantFactor     = 10
 	instant           = 500 * time.Millisecond
 	leastReal         = 2 * time.Second
-	// unknownPace is how many times slower a worker may be that has not finished a work yet.
+	// unknownPace is the slowdown factor allowed for a worker that has not yet finished any job of a group.
 	unknownPace = 10
 )
 
@@ -57,7 +57,8 @@ func (p *pace) median() time.Duration {
 	return known[(len(known)-1)/2]
 }
 
-// paceOf returns a worker's pace, or nil. Most unnamed works run only once, so their first run gets none.
+// paceOf returns the pace of the worker that ran x, creating it if necessary. It returns nil for the very first run of
+// a job group, because most unnamed jobs run only once.
 func (w *work) paceOf(x *sample) *pace {
 	if w.paces == nil {
 		if len(w.samples) == 0 {
@@ -74,8 +75,8 @@ func (w *work) paceOf(x *sample) *pace {
 	return w.paces[x.worker]
 }
 
-// findHasty raises an alarm about each worker that ends a work implausibly soon, compared with
-// most other workers. Attempts that still run count with their time so far.
+// findHasty raises an alarm about each worker that finishes the jobs of group k implausibly fast, compared with most
+// other workers. Attempts that still run count with their time so far.
 func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) {
 	ages := make(map[entropy.WorkerID]time.Duration)
 	oldest := time.Duration(0)
@@ -88,7 +89,7 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			continue
 		}
 		between := func(x sample) bool { return x.worker != id && x.start > p.since && x.start < p.ended }
-		if p.ended < now.Add(-oldest).UnixNano() && !slices.ContainsFunc(w.samples, between) { // the work itself may have grown since
+		if p.ended < now.Add(-oldest).UnixNano() && !slices.ContainsFunc(w.samples, between) { // the jobs themselves may have become longer since
 			continue
 		}
 		if others, runs := w.othersTake(id, running, ages); runs >= 2 && implausible(p.longest(), others) {
@@ -97,7 +98,8 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 	}
 }
 
-// markHasty discards a worker's short runs of a work and raises the alarm. It reports false if they were adopted as normal.
+// markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were
+// adopted as normal.
 func (m *Monitor) markHasty(k Work, w *work, id entropy.WorkerID, others time.Duration, runs int, now time.Time) bool {
 	s, p := m.seat(k.Tenant, id, now), w.paces[id]
 	if slices.Contains(s.adopted.Fast, k) {
@@ -109,7 +111,8 @@ func (m *Monitor) markHasty(k Work, w *work, id entropy.WorkerID, others time.Du
 	return true
 }
 
-// othersTake returns how long most other workers take at least, and from how many attempts that is known.
+// othersTake returns a lower bound on the duration on most other workers, and the number of attempts that the bound is
+// based on.
 func (w *work) othersTake(except entropy.WorkerID, running []*attempt, ages map[entropy.WorkerID]time.Duration) (_ time.Duration, runs int) {
 	var all []time.Duration
 	for id, p := range w.paces {

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// outcome is an attempt as evidence about its worker. Its exported fields are saved.
+// outcome is the result of one attempt, used as evidence about its worker. Its exported fields are saved.
 type outcome struct {
 	Job      entropy.JobID
 	Array    entropy.JobID `json:",omitempty"`
@@ -19,7 +19,7 @@ type outcome struct {
 	At       time.Time // the attempt's end, or the current time if it is running
 	Took     time.Duration
 	Verdict  verdict
-	Lost     *loss `json:",omitempty"` // set if the job failed for good
+	Lost     *loss `json:",omitempty"` // set if the job failed permanently
 
 	submitted time.Time // zero for the runs of a schedule, which are all alike
 }
@@ -29,11 +29,11 @@ type verdict uint8
 const (
 	succeeded verdict = iota
 	underWay
-	deferred // the worker gave it back for a transient reason
+	deferred // the worker released the job for a transient reason
 	retried  // it failed here, and has no result elsewhere yet
 	blamed   // it failed here, and the same job then succeeded elsewhere
 	untried  // it failed here, and the job ended without an attempt elsewhere
-	inRun    // untried, and no peer succeeded since the last such failure: it may be one of a run of broken jobs
+	inRun    // like untried, but no peer has succeeded since the last such failure, so the jobs themselves may be broken
 	broken   // it failed here and elsewhere
 )
 
@@ -84,7 +84,7 @@ func raised(j *entropy.Job) bool {
 	return slices.ContainsFunc(j.Artifacts, func(a entropy.Artifact) bool { return a.Name == raisedMarker })
 }
 
-// owner separates the evidence within a tenant.
+// owner is the key by which a tenant's evidence about a worker is divided into records.
 type owner struct {
 	User  string
 	OnGPU bool
@@ -94,16 +94,16 @@ func ownerOf(j *entropy.Job, t *entropy.Attempt) owner { return owner{brake.User
 
 // record holds how one owner's jobs fare on one worker. Its exported fields are saved.
 //
-// Each failure is a strike until something explains it: the same work runs well in the same place,
-// or fails in most others. Enough strikes brake the jobs that are like them.
+// Each failure is a strike until something explains it: similar jobs run well on the same worker or GPU, or fail on
+// most others. Enough strikes engage a brake for jobs similar to the failed ones.
 type record struct {
 	Owner   owner
 	Strikes []outcome  // oldest first, one for each job
-	Spared  []brake.ID // other works that have run well here since the first strike
+	Spared  []brake.ID // other job groups that have run well here since the first strike
 	Credit  int        // points earned by jobs that have run well since the last strike
 
 	Braked     bool
-	Pause      time.Duration // after the last strike, before a probe
+	Pause      time.Duration // how long to wait after the last strike before a probe job
 	Until      time.Time
 	LostProbes int      // number of probe jobs that failed permanently
 	AllFragile bool     // see brake.Brake
@@ -120,11 +120,11 @@ const (
 	maxOutcomes = 64
 	maxStrikes  = 128
 	maxSpared   = 32
-	// leastStrikes is the number of strikes that engages a brake. Strikes in that many different works extend the brake
-	// to all of the owner's jobs.
+	// leastStrikes is the number of strikes that engages a brake. Strikes in that many different job groups extend the
+	// brake to all of the owner's jobs.
 	leastStrikes = 3
-	// fullCredit is the credit for a conclusive success. A job of another work that ends as quickly as the failures did earns only
-	// 1.
+	// fullCredit is the credit for a conclusive success. A job from another job group that ends as quickly as the failures
+	// did earns only 1.
 	fullCredit = 5
 	// outlastMargin keeps the delays of a busy machine from looking like a job that runs well.
 	outlastMargin = 5 * time.Second
@@ -164,7 +164,7 @@ func (r *record) add(o outcome) {
 
 func (r *record) strike(o outcome) {
 	r.drop(func(x outcome) bool { return x.Job == o.Job })
-	// The first strikes tell when it began, and those that cost a job stay until an alarm has listed them.
+	// Evict from the middle: the first strikes show when the fault began, and those of permanently failed jobs stay until an alarm lists them.
 	if n := len(r.Strikes); n >= maxLosses || n >= maxStrikes && (r.accused() || r.Strikes[maxStrikes/2].Lost == nil) {
 		r.Strikes = slices.Delete(r.Strikes, maxStrikes/2, maxStrikes/2+1)
 	}
@@ -176,7 +176,7 @@ func (r *record) drop(explained func(outcome) bool) {
 	r.Strikes = slices.DeleteFunc(r.Strikes, explained)
 }
 
-// works returns the number of strikes of each work.
+// works returns the number of strikes for each group of similar jobs.
 func (r *record) works() map[brake.ID]int {
 	counts := make(map[brake.ID]int)
 	for i := range r.Strikes {
@@ -185,7 +185,7 @@ func (r *record) works() map[brake.ID]int {
 	return counts
 }
 
-// scope returns the works to which a brake for these strikes applies.
+// scope returns the job groups to which a brake for these strikes applies.
 func (r *record) scope() brake.Scope {
 	only := []brake.ID{}
 	for i := range r.Strikes {
@@ -217,11 +217,11 @@ func (r *record) failsAfter() time.Duration {
 	return took[len(took)/2]
 }
 
-// outlasted returns how long an attempt must run to have got past the failures.
+// outlasted returns how long an attempt must run to be clearly past the point at which the earlier attempts failed.
 func (r *record) outlasted() time.Duration { return 2*r.failsAfter() + outlastMargin }
 
 // ranWell records an attempt that succeeded here or has run for longer than the failed ones, and reports whether it is
-// new evidence. The attempt explains only earlier strikes of the same work.
+// new evidence. The attempt explains only earlier strikes from similar jobs.
 func (r *record) ranWell(o *outcome) bool {
 	if len(r.Strikes) == 0 || o.Assigned.Before(r.Strikes[0].Assigned) || slices.Contains(r.Spared, o.Work) || !o.on(r.gpus()) {
 		return false
@@ -232,7 +232,7 @@ func (r *record) ranWell(o *outcome) bool {
 			credit = 1
 		}
 	}
-	if r.accused() { // its strikes stay until it has passed its trials
+	if r.accused() { // while the alarm is open, strikes stay until the worker has passed its trial jobs
 		if scope.Has(o.Work) && !o.Assigned.Before(r.last().Assigned) && (o.Verdict == succeeded || works[o.Work] == 0) {
 			r.Credit += credit
 		}
@@ -240,7 +240,7 @@ func (r *record) ranWell(o *outcome) bool {
 	}
 	r.Credit += credit
 	r.drop(func(x outcome) bool {
-		// A work that never runs again cannot clear its own strike, so enough credit clears it too.
+		// A kind of job that never runs again cannot clear its own strike, so enough credit clears it too.
 		return x.Work == o.Work && !x.Assigned.After(o.Assigned) && o.on(x.GPUs) || works[x.Work] == 1 && r.Credit >= leastStrikes*fullCredit
 	})
 	return true

@@ -42,7 +42,8 @@ func (m *Monitor) release(s *seat, why string, now time.Time) {
 	}
 }
 
-// ReleaseGPU drops the strikes of a GPU that a person has resumed. A quarantine ends only if it rested on them.
+// ReleaseGPU drops the strikes (unexplained failures) of a GPU that a person has resumed. The worker's quarantine ends
+// only if it was based on those strikes.
 func (m *Monitor) ReleaseGPU(w entropy.WorkerID, gpu int, now time.Time) {
 	defer m.tagManual(len(m.out.Events))
 	for _, t := range m.tenants {
@@ -62,7 +63,7 @@ func (m *Monitor) ReleaseGPU(w entropy.WorkerID, gpu int, now time.Time) {
 	}
 }
 
-// tagManual marks the pending events from index first onward as caused by a person. Their incidents then end at once.
+// tagManual marks the pending events from the given index onward as caused by a person. Their incidents then end at once.
 func (m *Monitor) tagManual(first int) {
 	for i := first; i < len(m.out.Events); i++ {
 		m.out.Events[i].Tags["manual"] = "true"

@@ -12,12 +12,13 @@ const (
 	firstPause       = 30 * time.Second
 	longestPause     = time.Hour
 	longestSlowPause = 7 * 24 * time.Hour
-	// relapseWithin is how long after a quarantine the next one continues its pauses.
+	// relapseWithin is the time after a quarantine ends during which a new quarantine continues from the old pause between
+	// trial jobs, instead of starting over.
 	relapseWithin = 24 * time.Hour
 )
 
-// Remedy returns the restriction that answers an open alarm about a worker. It returns
-// CodeConflict if there is no such alarm or a guard forbids the remedy.
+// Remedy returns the restriction that remedies an open alarm about a worker. It returns CodeConflict if there is no
+// such alarm or a safety limit forbids the remedy.
 func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.RestrictionKind, now time.Time) (entropy.Restriction, error) {
 	refuse := func(format string, args ...any) (entropy.Restriction, error) {
 		return entropy.Restriction{}, entropy.Errorf(entropy.CodeConflict, format, args...)
@@ -41,8 +42,8 @@ func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.Res
 	return r, nil
 }
 
-// quarantines returns a tenant's quarantines of workers that would otherwise take jobs, how many
-// there may be, and the workers that take its jobs.
+// quarantines returns three things for a tenant: its quarantines of otherwise available workers, the maximum number of
+// quarantines allowed, and the workers that take its jobs.
 func (m *Monitor) quarantines(tenantName string) (quarantined []Change, limit int, usable []entropy.WorkerID) {
 	for id, w := range m.workers {
 		switch r := w.Restricted(entropy.RestrictQuarantined, tenantName); {
@@ -104,7 +105,7 @@ func (m *Monitor) change(s *seat, r entropy.Restriction) {
 	m.workers[s.worker] = &w
 }
 
-// passed notes a trial job that ended well. The next one may start at once.
+// passed records a successful trial job on a restricted worker. The next trial job may start at once.
 func (m *Monitor) passed(s *seat, r entropy.Restriction, now time.Time) {
 	if r.Probation <= 1 {
 		m.lift(s, r.Kind, "its trial jobs ended well", now)
@@ -116,7 +117,8 @@ func (m *Monitor) passed(s *seat, r entropy.Restriction, now time.Time) {
 	m.change(s, r)
 }
 
-// relapsed notes a trial job that did not end well.
+// relapsed records an unsuccessful trial job on a restricted worker. It restarts the probation and doubles the pause
+// before the next trial, up to the given maximum.
 func (m *Monitor) relapsed(s *seat, r entropy.Restriction, longest time.Duration, now time.Time) {
 	r.Pause = entropy.Duration(min(2*r.Pause.D(), longest))
 	r.Until, r.Probation = now.UTC().Truncate(time.Millisecond).Add(r.Pause.D()), r.Trials

@@ -15,20 +15,21 @@ type timing struct {
 	work *work
 	sample
 	job entropy.JobID
-	id  brake.ID // of its work
+	id  brake.ID // identifies the run's group of similar jobs
 }
 
 const (
 	maxTimings = 32
-	// An alarm needs leastSlowRuns in a row that each took slowFactor times the peers' median, and leastExcess more.
+	// An alarm requires leastSlowRuns consecutive runs, each at least slowFactor times the peers' median and at least
+	// leastExcess longer than it.
 	leastSlowRuns = 4
 	slowFactor    = 2
 	leastExcess   = 250 * time.Millisecond
 	// margin is the factor within which two durations count as alike.
 	margin     = 1.5
 	leastPeers = 3
-	// slowPause is the first pause before a slow worker's trial, in durations of its own jobs. It
-	// bounds the share of time that trials can cost.
+	// slowPause is the first pause before a slow worker's trial, as a multiple of the duration of its jobs. It bounds the
+	// share of time that trials can cost.
 	slowPause = 20
 )
 
@@ -55,7 +56,8 @@ func (m *Monitor) timed(s *seat, x timing, now time.Time) {
 	}
 }
 
-// retimed judges a run of a worker that is known to be slow. A run of a work at which it was not slow does not count as a trial.
+// retimed judges a run of a worker that is known to be slow. The run counts as a trial only if the worker was slow at
+// that kind of job.
 func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 	peers := s.peerDurations(x, 0)
 	if len(peers) < leastPeers {
@@ -87,8 +89,8 @@ func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 	}
 }
 
-// peerDurations returns the sorted durations of the same work on the other workers that are not
-// known to be slow, of runs that ended after since. An array's members are compared with each other.
+// peerDurations returns the sorted durations of runs similar to x on the other workers that are not known to be slow.
+// It includes only runs that ended after the given time. An array's members are compared with each other.
 func (s *seat) peerDurations(x *timing, since int64) (all []time.Duration) {
 	var others []time.Duration
 	for i := range x.work.samples {
@@ -108,16 +110,16 @@ func (s *seat) peerDurations(x *timing, since int64) (all []time.Duration) {
 	return all
 }
 
-// slowAlarm tests whether a worker's newest runs of a work are the longest by more than
-// chance. If each of k runs is longer than all but a share q of n peers' runs, the probability
-// is the product of (qn+i)/(n+i) for i from 1 to k, within each array. The runs must not all have overlapped,
-// because neighbors in an array are often alike and start together. The limit falls with the
-// tenant's jobs so far, so that the false alarms of all tests add up to little.
+// slowAlarm tests whether a worker's newest runs of a job group are longer than its peers' runs by more than chance
+// explains. If each of k runs is longer than all but a share q of n peers' runs, the probability is the product of
+// (qn+i)/(n+i) for i from 1 to k, within each array. The runs must not all have overlapped, because neighbors in an
+// array are often alike and start together. The significance threshold shrinks as the tenant runs more jobs, so that
+// the total probability of a false alarm stays small.
 func (s *seat) slowAlarm(w *work) *alarm {
 	timings := slices.DeleteFunc(slices.Clone(s.timings), func(x timing) bool { return x.work != w })
 	limit := max(1e-11, 0.05/(s.tenant.successes*s.tenant.successes))
 	var ratios []float64
-	var peers [][2]int // for each run: how many peers it has, and which it is among the worker's runs with those peers
+	var peers [][2]int // for each run: its number of peer runs, and its ordinal among this worker's runs in the same array
 	ordinals := make(map[entropy.JobID]int)
 	share, firstEnd, lastStart := 0.0, int64(math.MaxInt64), int64(0)
 	for i := range slices.Backward(timings) {
@@ -141,7 +143,7 @@ func (s *seat) slowAlarm(w *work) *alarm {
 		}
 		newest := &timings[len(timings)-1]
 		if recent := s.peerDurations(newest, x.start); len(recent) < leastPeers || newest.took < slowFactor*recent[len(recent)/2] {
-			continue // the work itself may have become slower
+			continue // the jobs themselves may have become slower
 		}
 		slices.Sort(ratios)
 		return s.newSlowAlarm(timings[i:], round(ratios[len(ratios)/2]), p, limit)

@@ -19,10 +19,10 @@ type attempt struct {
 	started time.Time
 	key     Work
 	stuck   *alarm
-	adopted bool // a person has accepted that it takes long
+	adopted bool // a person has accepted the attempt's long duration as normal
 	seen    Observation
 
-	record    *record // nil if it has no peers
+	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
 	outlasted bool // it has run for longer than the failed attempts in its record
 }
@@ -32,19 +32,20 @@ const (
 	leastRuns   = 5
 	stuckFactor = 3
 	leastStuck  = 10 * time.Second
-	// stuckZ is the normal quantile at which the limit lies. Real durations have a heavier tail; see norm.chance.
+	// stuckZ is the z-score beyond which an attempt counts as stuck. Real durations have a heavier tail than the model;
+	// see norm.chance.
 	stuckZ = 5.6
 	// crowd is how many members of a new array must be overdue together to suggest that it simply takes longer.
 	crowd = 3
 )
 
-// batch is the members of one array, or the other jobs of a work.
+// batch identifies jobs that are judged together: the members of one array, or the jobs of a [Work] that are in no array.
 type batch struct {
 	Work
 	array entropy.JobID
 }
 
-// norm is how long the runs of a batch take.
+// norm describes the normal duration of a batch's runs, and how its running attempts compare with that.
 type norm struct {
 	usual, limit time.Duration // limit is 0 with too few runs
 	work         *work
@@ -60,8 +61,8 @@ type norm struct {
 	biased       bool // see onlyShortRunsEnded
 }
 
-// normOf fits a log-normal distribution to the durations, and puts the limit at Student's
-// equivalent of stuckZ (by Bailey's approximation, 1980), which is far out while runs are few.
+// normOf fits a log-normal distribution to the durations, and sets the limit at the Student's t quantile that
+// corresponds to stuckZ (by Bailey's approximation, 1980). With few runs, the limit is therefore very high.
 func normOf(w *work, array entropy.JobID) *norm {
 	all := w.durations(array, leastRuns)
 	x := &norm{work: w, runs: len(all)}
@@ -76,7 +77,7 @@ func normOf(w *work, array entropy.JobID) *norm {
 	}
 	x.own = len(own)
 	if x.usual = all[len(all)/2]; len(all) >= 20 {
-		all = all[:len(all)-1] // one run that hung and finished must not hide the next
+		all = all[:len(all)-1] // drop the longest run, so that one past hang does not hide the next
 	}
 	// A few runs that ended early say nothing about long ones, so the spread is measured above the
 	// median, and by the lower quartile, which lies 0.674 standard deviations below it.
@@ -91,7 +92,7 @@ func normOf(w *work, array entropy.JobID) *norm {
 	factor := math.Exp(min(student*spread, math.Log(1000)))
 	limit := min(max(factor, stuckFactor)*float64(x.usual), float64(entropy.MaxTTL))
 	x.limit = max(time.Duration(limit), time.Duration(margin*float64(all[len(all)-1])), leastStuck)
-	if x.longest = all[len(all)-1]; x.own > 0 && x.own < leastRuns { // the array may be heavier than earlier ones
+	if x.longest = all[len(all)-1]; x.own > 0 && x.own < leastRuns { // this array's jobs may take longer than those of earlier arrays
 		x.limit = max(x.limit, stuckFactor*slices.Min(own))
 	}
 	return x
@@ -111,8 +112,8 @@ func (a *attempt) active() time.Time {
 
 // Observation is what heartbeats have shown of a running attempt.
 type Observation struct {
-	Fresh    bool          // no heartbeat of its hosts is overdue
-	Moved    time.Time     // its last progress, or zero
+	Fresh    bool          // none of the attempt's hosts has an overdue heartbeat
+	Moved    time.Time     // when the attempt last made progress, or zero
 	Stalled  time.Duration // how long it was seen without progress, beyond its usual pauses
 	NoRhythm bool          // it has reported progress, but too few times to tell its usual pauses
 }
@@ -241,7 +242,7 @@ func (x *norm) why(a *attempt, now time.Time) string {
 	return why
 }
 
-// stuckOutcome says what became of a stuck attempt, which may be nil.
+// stuckOutcome describes how a stuck attempt ended. t may be nil.
 func stuckOutcome(j *entropy.Job, t *entropy.Attempt) string {
 	switch {
 	case j.State.Terminal():
@@ -252,8 +253,8 @@ func stuckOutcome(j *entropy.Job, t *entropy.Attempt) string {
 	return "the attempt has ended"
 }
 
-// patience returns the factor by which an attempt's limit is longer: it grows from the second
-// restart on, so that a job which is merely long still finishes, and allows for a slow worker.
+// patience returns the factor by which an attempt's limit is extended. The factor grows from the second restart on, so
+// that a job which is merely long still finishes, and allows for a slow worker.
 func (x *norm) patience(a *attempt) float64 {
 	factor := math.Pow(4, float64(max(0, a.job.StuckRestarts()-1)))
 	switch p := x.work.paces[a.worker]; {
@@ -265,9 +266,9 @@ func (x *norm) patience(a *attempt) float64 {
 	return factor * unknownPace
 }
 
-// raiseStuck raises the alarms of a batch. If an array has not finished anything since its
-// overdue members started, and several of them run, it may just be heavier than earlier arrays
-// of its name. It then gets one alarm and no restart.
+// raiseStuck raises the alarms of a batch. If an array has not finished anything since its overdue members started,
+// and several of them run, its jobs may just take longer than those of earlier arrays with the same name. The array
+// then gets one alarm and no restart.
 func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 	slices.SortFunc(x.overdue, func(a, b *attempt) int { return cmp.Or(a.started.Compare(b.started), cmp.Compare(a.job.ID, b.job.ID)) })
 	for _, a := range x.overdue {
@@ -283,7 +284,7 @@ func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 	}
 }
 
-// chance returns the probability that a sound run is longer than all the known ones. It is the exact test that also
+// chance returns the probability that a healthy run is longer than all the known ones. It is the exact test that also
 // ranks failing workers, and assumes nothing about the tail.
 func (x *norm) chance() float64 { return 1 / float64(x.runs+1) }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// streakCheck is a pending comparison of a worker's latest runs of a work with earlier runs elsewhere. A broken worker
-// can finish a whole batch while the others are busy.
+// streakCheck is a pending comparison of a job grouper's latest runs of a work with earlier runs elsewhere. A broken
+// worker can finish a whole batch while the others are busy.
 type streakCheck struct {
 	work   Work
 	worker entropy.WorkerID
@@ -50,7 +50,7 @@ func (w *work) outpacesAll(id entropy.WorkerID) bool {
 }
 
 // confirmHaste tests an alarm from judgeStreaks against the next run on a worker that is not under suspicion. If that
-// is as short, the work itself has changed.
+// run is equally short, the jobs themselves have changed and the worker is not at fault.
 func (m *Monitor) confirmHaste(k Work, w *work, x *sample, now time.Time) {
 	id := w.unconfirmed
 	if id == "" || id == x.worker || w.paces[x.worker].hasty {

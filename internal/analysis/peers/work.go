@@ -8,12 +8,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Work identifies the jobs whose durations are compared: those of a tenant with the same name,
-// else of the same array, else with the same command, inputs and variables.
+// Work identifies a job group, the jobs whose durations are compared: those of a tenant with the same name, else of
+// the same array, else with the same command, inputs and variables.
 type Work struct {
 	Tenant, Name string
 	Array        entropy.JobID
-	Command      uint64 // a hash
+	Command      uint64 // a hash of the command, inputs and variables
 }
 
 func keyOf(j *entropy.Job) Work {
@@ -35,18 +35,18 @@ func keyOf(j *entropy.Job) Work {
 		h.Write([]byte(j.Spec.Inputs[i].SHA256))
 	}
 	k.Command = h.Sum64()
-	if j.Spec.Labels[entropy.LabelSchedule] != "" { // its variables name the time of the run
+	if j.Spec.Labels[entropy.LabelSchedule] != "" { // a scheduled job's variables contain the time, so they differ in each run
 		return k
 	}
 	for name, value := range j.Spec.Env {
 		h.Reset()
 		h.Write([]byte(name + "=" + value))
-		k.Command += h.Sum64() // in any order
+		k.Command += h.Sum64() // a sum does not depend on the order
 	}
 	return k
 }
 
-// arrayOf returns the array that a job is a member of or stands for, or "".
+// arrayOf returns the ID of j's array if j is a member, j's own ID if it is an array, and otherwise "".
 func arrayOf(j *entropy.Job) entropy.JobID {
 	switch {
 	case j.Array != nil:
@@ -80,7 +80,7 @@ func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {
 	return sample{start.UnixNano(), max(t.EndedAt.Sub(start), time.Millisecond), t.WorkerID, arrayOf(j)}, true
 }
 
-// MaxRuns is how many runs of each work are remembered.
+// MaxRuns is how many runs of each [Work] are remembered.
 const MaxRuns = 100
 
 // work holds the newest runs of one [Work].
@@ -89,9 +89,9 @@ type work struct {
 	paces    map[entropy.WorkerID]*pace
 	quartile time.Duration
 	stale    int  // samples added since the quartile was computed
-	recalled bool // its earlier runs were asked for
+	recalled bool // the runs from before startup have been requested
 
-	unconfirmed entropy.WorkerID // it was found implausibly fast from earlier runs alone
+	unconfirmed entropy.WorkerID // a worker judged implausibly fast only by comparison with earlier runs
 }
 
 func (w *work) add(x sample) {
@@ -135,7 +135,7 @@ type cache struct{ now, old map[Work]*work }
 
 const maxWorks = 2048
 
-// find returns a work, or nil.
+// find returns the cached runs for k, or nil.
 func (c *cache) find(k Work) *work {
 	w := c.now[k]
 	if w == nil {
@@ -153,14 +153,14 @@ func (c *cache) put(k Work, w *work) {
 	c.now[k] = w
 }
 
-// works holds the runs of all tenants. Those of unnamed commands cannot be looked up again, so
-// the commands that recur have a cache of their own, which other jobs do not displace.
+// works holds the runs of all tenants. The runs of unnamed commands cannot be reloaded once evicted, so recurring
+// commands have a separate cache from which other jobs cannot evict them.
 type works struct {
 	recurring, other cache
 	wanted           []Work
 }
 
-// get returns a work. An unnamed command without a run is not stored.
+// get returns the entry for k, creating it if necessary. The entry of an unnamed command is not cached until it has a run.
 func (ws *works) get(k Work) *work {
 	w := ws.recurring.find(k)
 	if w == nil {
@@ -174,7 +174,7 @@ func (ws *works) get(k Work) *work {
 	return w
 }
 
-// add adds a run to its work, and returns that.
+// add adds a run to the entry for k, and returns that entry.
 func (ws *works) add(k Work, x sample, scheduled bool) *work {
 	w := ws.get(k)
 	switch w.add(x); {
@@ -196,20 +196,21 @@ func (ws *works) recall(k Work) *work {
 	return w
 }
 
-// lacks reports whether a work may have earlier runs that can be looked up. Only the first call can return true.
+// lacks reports whether the job group k may have earlier runs that can be looked up. Only the first call can return true.
 func (w *work) lacks(k Work) bool {
 	first := !w.recalled
 	w.recalled = true
 	return first && k.Command == 0 && len(w.samples) < MaxRuns
 }
 
-// Lacks is [Monitor.Wanted] for the work of one job.
+// Lacks returns a job's [Work], and reports whether the monitor still needs its earlier runs. It is like
+// [Monitor.Wanted] for a single job.
 func (m *Monitor) Lacks(j *entropy.Job) (Work, bool) {
 	k := keyOf(j)
 	return k, m.works.get(k).lacks(k)
 }
 
-// Wanted returns up to n works whose earlier runs the monitor needs, each once. Pass those to [Monitor.Learn].
+// Wanted returns up to n job groups whose earlier runs the monitor needs, each once. Pass those runs to [Monitor.Learn].
 func (m *Monitor) Wanted(n int) []Work {
 	n = min(n, len(m.works.wanted))
 	wanted := slices.Clone(m.works.wanted[:n])
@@ -217,7 +218,7 @@ func (m *Monitor) Wanted(n int) []Work {
 	return wanted
 }
 
-// Learn records earlier jobs of a work, in any order. It skips the runs that it knows.
+// Learn records the runs of earlier jobs in the group k, given in any order. It skips runs that are already recorded.
 func (m *Monitor) Learn(k Work, jobs []*entropy.Job) {
 	w := m.works.get(k)
 	var earlier []sample

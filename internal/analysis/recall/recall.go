@@ -27,10 +27,10 @@ type Limits struct {
 	Most     int // maximum events per series
 	PerKind  int // maximum series per entity kind; the most recently active are kept
 	Series   int // maximum series in total
-	Findings int // deviations and their ends; adoptions have the same limit
+	Findings int // maximum number of deviations and their ends; adoptions have the same limit
 }
 
-// Default is small enough for the analyzer to learn in a few seconds.
+// Default holds the default limits, which keep a history small enough for the analyzer to learn in a few seconds.
 var Default = Limits{Events: 200_000, Least: 32, Most: 20_000, PerKind: 4096, Series: 16_384, Findings: 10_000}
 
 // JobEvents is how many events a job counts as. Jobs are kept or dropped whole.
@@ -82,7 +82,7 @@ type Summary struct {
 	series map[Series][]item
 	jobs   map[string][]item // the events after each job's submission
 	added  int
-	since  int // value of added at the last trim
+	since  int // the value of the field added at the last trim
 	reader skim.Reader
 	event  entropy.Event
 }
@@ -94,7 +94,7 @@ type item struct {
 	place int
 }
 
-// New returns a summary that continues from entries, which [Summary.Entries] returned.
+// New returns a summary that starts with the given entries, an earlier result of [Summary.Entries].
 func New(l Limits, entries []Entry) *Summary {
 	s := &Summary{limits: l, series: map[Series][]item{}, jobs: map[string][]item{}}
 	for i := range entries {
@@ -104,7 +104,7 @@ func New(l Limits, entries []Entry) *Summary {
 	return s
 }
 
-// Add processes the next row of a ledger. It keeps a reduced copy, and none of the row's memory.
+// Add processes the next row of a ledger. It keeps a reduced copy that shares no memory with the row.
 func (s *Summary) Add(row *entropy.LedgerEntry) {
 	e := row.Decoded
 	if e == nil {
@@ -153,7 +153,7 @@ func classify(origin string, e *entropy.Event) (s Series, id string, ok bool) {
 	return Series{Kind: kind, Name: e.EntityID}, "", kind == entropy.KindWorker || e.Type == entropy.ScheduleFired
 }
 
-// mostOfJob bounds the events that are kept of a job that is retried or saved very often.
+// mostOfJob is the maximum number of events kept for one job, which matters if it is retried or checkpointed very often.
 const mostOfJob = 64
 
 func (s *Summary) keep(e *Entry) {
@@ -167,7 +167,7 @@ func (s *Summary) keep(e *Entry) {
 	}
 	if s.series[e.Series] = append(s.series[e.Series], it); e.Series.Kind == Jobs {
 		s.jobs[e.Case] = make([]item, 0, JobEvents-1)
-		if most := s.limits.Most/JobEvents + 1; len(s.series[e.Series]) > most+most/4 { // trim would drop them, but much later
+		if most := s.limits.Most/JobEvents + 1; len(s.series[e.Series]) > most+most/4 { // drop the excess now; trim would do so only much later
 			s.cut(e.Series, most)
 		}
 	}
@@ -175,7 +175,7 @@ func (s *Summary) keep(e *Entry) {
 
 func newest(items []item, n int) []item { return items[max(0, len(items)-n):] }
 
-// Weight returns how many events an entry of a kind of series counts as.
+// Weight returns how many events one entry counts as in a series of the given kind.
 func Weight(kind string) int {
 	if kind == Jobs {
 		return JobEvents

@@ -32,7 +32,7 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 	case entry.Series.Kind == Analyzer:
 		r = *e
 	case e.Type == entropy.JobSubmitted && entry.Origin == journalOrigin:
-		spec, _ := json.Marshal(specOf(e.Attrs)) // it has only strings
+		spec, _ := json.Marshal(specOf(e.Attrs)) // cannot fail: the value has only strings
 		r.Attrs = pick(append([]byte(`{"spec":`), spec...), e.Attrs, keptJournal)
 	case entry.Origin == journalOrigin:
 		r.Attrs = pick(append(make([]byte, 0, 128), '{'), e.Attrs, keptJournal)
@@ -52,8 +52,8 @@ func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
 	return b
 }
 
-// pick completes a JSON object with the members of attrs that have one of the names and a
-// short, plain value. The only object that it keeps is a grant.
+// pick appends the named members of attrs to an unfinished JSON object, and closes it. It skips long values, arrays,
+// and all nested objects except "grant".
 func pick(object, attrs []byte, names []string) []byte {
 	begun := len(object)
 	add := func(name, value []byte) bool {
@@ -77,7 +77,7 @@ func pick(object, attrs []byte, names []string) []byte {
 	return append(object, '}')
 }
 
-// spec is the part of a job's spec that names its series.
+// spec holds the fields of a job's spec that determine its series.
 type spec struct {
 	Name   string `json:"name"`
 	Queue  string `json:"queue,omitempty"`

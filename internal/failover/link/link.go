@@ -103,7 +103,7 @@ func handshake(ctx context.Context, raw net.Conn, key ed25519.PrivateKey, side f
 // Is reports whether the other end holds key.
 func (c *Conn) Is(key ed25519.PrivateKey) bool { return c.peer.Equal(key.Public()) }
 
-// Within sets the deadline of reads and writes.
+// Within sets the deadline for reads and writes to d from now.
 func (c *Conn) Within(d time.Duration) {
 	_ = c.SetDeadline(time.Now().Add(d)) // it fails only on a closed connection
 }

@@ -17,7 +17,7 @@ import (
 type Listener struct {
 	net.Listener
 	mu  sync.Mutex
-	api *apiListener // nil: connections to the API are closed at once
+	api *apiListener // if nil, API connections are closed at once
 }
 
 // Serve calls handle with each link, in a goroutine of its own, until the listener is closed.

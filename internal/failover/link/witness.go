@@ -29,7 +29,7 @@ type Witness struct {
 
 	mu      sync.Mutex
 	record  witnessRecord
-	unsaved bool      // the order or a mark has changed since the last write
+	unsaved bool      // the witness order or an acknowledged position has changed since the last write
 	saved   time.Time // the last successful write
 	failed  error     // the error of the last write
 }

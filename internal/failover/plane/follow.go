@@ -21,7 +21,7 @@ import (
 
 var errNotFollowing = errors.New("this plane no longer follows its partner")
 
-// follow stores the partner's rounds until ctx or the term ends.
+// follow runs the plane as a follower: it stores the partner's replication rounds until ctx is done or the term ends.
 func (p *Plane) follow(ctx context.Context, t *term) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
@@ -41,7 +41,7 @@ func (p *Plane) follow(ctx context.Context, t *term) {
 		if err != nil && following.Err() == nil {
 			// The local disk has failed. The primary must continue, and this plane must not take over.
 			p.update(func() { p.broken = true })
-			if entropy.ErrorCode(err) == entropy.CodeDiskFull { // that error's message refers to backups
+			if entropy.ErrorCode(err) == entropy.CodeDiskFull { // that error's own message wrongly refers to backups
 				err = syscall.ENOSPC
 			}
 			p.fail(fmt.Errorf("it cannot store its copy: %w", err))
@@ -72,7 +72,7 @@ func (p *Plane) inspect(ctx context.Context) (*string, error) {
 		return new(""), nil
 	}
 	incomplete := state.Check(p.cfg.Dir)
-	p.update(func() { p.broken = p.broken || incomplete != nil }) // set first, because a known history allows a claim
+	p.update(func() { p.broken = p.broken || incomplete != nil }) // set this first: once the history is known, the plane may claim the lead
 	switch err := cmp.Or(p.readHistory(ctx), incomplete); {
 	case ctx.Err() != nil:
 	case err != nil: // replication will repair the copy

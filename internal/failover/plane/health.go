@@ -21,12 +21,12 @@ const ProbeFile = "standby.probe"
 
 const (
 	probeInterval = 2 * time.Second
-	slowProbe     = 2 * time.Second  // after a probe this slow, the plane does not replace its partner for the length of hungProbe
+	slowProbe     = 2 * time.Second  // after a probe this slow, the plane does not replace its partner until hungProbe has passed
 	hungProbe     = 10 * time.Second // a probe that takes this long makes the plane unhealthy
 	faultTTL      = 30 * time.Second // a fault is cleared if it does not recur for this long
 	minFreeBytes  = 4 << 20          // bytes
 
-	crashLoop    = 3 // restarts within crashWindow
+	crashLoop    = 3 // this many restarts within crashWindow count as a crash loop
 	crashWindow  = time.Minute
 	stableUptime = 10 * time.Second // this much uptime ends a crash loop
 )
@@ -37,9 +37,9 @@ type health struct {
 	passed  time.Time // the start of the last probe that was able to write
 	slow    time.Time // when the last slow probe ended
 	last    string    // the problem that the last probe found
-	lasting string    // the same, but set only after two consecutive probes have failed
+	lasting string    // like last, but set only after two consecutive probes have failed
 
-	fault   string // found by replication, or by the control plane
+	fault   string // a fault reported by replication or by the control plane
 	faultAt time.Time
 	damaged map[string]bool // files to get from the partner
 }

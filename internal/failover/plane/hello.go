@@ -27,7 +27,7 @@ type hello struct {
 	Secure   bool          `json:"secure,omitempty"`
 	Version  string        `json:"version,omitempty"`
 	LeaseTTL time.Duration `json:"lease_ttl,omitempty"`
-	Wants    string        `json:"wants,omitempty"`   // the sender's --witness flag
+	Wants    string        `json:"wants,omitempty"`   // the value of the sender's --witness flag
 	Named    string        `json:"named,omitempty"`   // the worker name of State.Witness
 	Reaches  bool          `json:"reaches,omitempty"` // the sender can reach that witness
 

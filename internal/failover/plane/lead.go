@@ -35,7 +35,7 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 	if p.Barrier(serving) != nil { // the partner may have taken over while this host was down
 		return nil
 	}
-	if p.offerLead(serving, func() bool { return p.current().Paired() && p.health.problem() != "" }) { // starting would recreate lost keys
+	if p.offerLead(serving, func() bool { return p.current().Paired() && p.health.problem() != "" }) { // serving now would regenerate lost keys
 		return nil
 	}
 	api := p.listener.API()
@@ -66,8 +66,8 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 // offerTimeout is how long an unhealthy leader waits for its partner to take over.
 const offerTimeout = 10 * time.Second
 
-// offerLead gives the partner up to offerTimeout to take over, for as long as the condition holds. It reports
-// whether ctx is done.
+// offerLead waits up to offerTimeout for the partner to take over, and stops waiting as soon as the given condition is
+// false. It reports whether ctx is done.
 func (p *Plane) offerLead(ctx context.Context, while func() bool) bool {
 	waiting, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
@@ -75,7 +75,7 @@ func (p *Plane) offerLead(ctx context.Context, while func() bool) bool {
 	return ctx.Err() != nil
 }
 
-// readHistory sets p.history from the databases. After an error it is unknown.
+// readHistory sets p.history from the databases. After an error the history is unknown.
 func (p *Plane) readHistory(ctx context.Context) error {
 	h, err := p.cfg.Data.History(ctx)
 	p.update(func() { p.history = h })

@@ -55,7 +55,7 @@ const (
 	overdueAfter    = time.Second            // without a confirmation for this long, a primary stops timing out its workers
 	primaryClaims   = 2 * time.Second
 	refuseAfter     = 4 * time.Second // without a confirmation for this long, a primary refuses requests instead of holding them
-	standbyClaims   = 5 * time.Second // longer than primaryClaims, so that a broken link alone causes no failover
+	standbyClaims   = 5 * time.Second // how long a standby waits to claim; longer than primaryClaims, so a broken link causes no failover
 	startClaims     = 30 * time.Second
 	unhealthyClaims = 15 * time.Second // extra delay for an unhealthy plane, so that a healthy partner claims first
 	longestRound    = 15 * time.Second // the longest that a serving primary waits for a standby that is making progress
@@ -86,7 +86,7 @@ type Plane struct {
 	partner          hello // the partner's latest hello
 	partnerAt        time.Time
 	partnerCrashes   recent
-	stalls           recent // when this plane stalled as a standby
+	stalls           recent // the times at which this plane stalled as a standby
 	working          bool   // the stream is busy with local work, not waiting for the link
 	unsent           int64  // bytes of small files since the last round began
 	trouble          string // why the planes do not replicate
@@ -97,8 +97,8 @@ type Plane struct {
 	witnesses        map[string]sighting
 
 	health     health
-	history    failover.History // never ahead of this plane's disk
-	acked      failover.Mark    // never ahead of either plane
+	history    failover.History // the position of the local data; never ahead of what is on disk
+	acked      failover.Mark    // a position that both planes are known to have reached
 	replicated uint64           // the pairing in which this process last completed a round
 	settings   replica.Settings
 	kept       []string // see [replica.Dir.Kept]
@@ -290,7 +290,7 @@ func (p *Plane) annotate(old Record, next *Record) {
 	}
 }
 
-// recordContact records contact with the partner, which postpones this plane's claim.
+// recordContact records contact with the partner, which postpones this plane's request to the witness to continue alone.
 func (p *Plane) recordContact(r failover.Role) {
 	p.heard = time.Now()
 	if p.claimAt = p.heard.Add(standbyClaims); r == failover.Primary {

@@ -83,7 +83,7 @@ func (r Record) Write(dir string) error {
 	return system.GiveTo(filepath.Join(dir, RecordFile), owner) // root may promote a service's directory
 }
 
-// Joined returns the first record of a standby that was invited by the plane at an address.
+// Joined returns the initial record of a standby that was invited by the control plane at the given address.
 func Joined(id, address string, secure bool, in entropy.StandbyInvitation) Record {
 	return Record{State: failover.State{ID: id, Role: failover.Behind, Partner: in.ID}, Secret: hex.EncodeToString(in.Secret), Address: address, Secure: secure}
 }
@@ -95,7 +95,7 @@ func (p *Plane) Invite(q entropy.StandbyJoin) (in entropy.StandbyInvitation, err
 	}
 	if failed := p.change(func(r *Record) {
 		switch {
-		case r.Role == failover.Left || r.ID == "": // the old pair is over
+		case r.Role == failover.Left || r.ID == "": // start a new pair, because any old one has been dissolved
 			secret := make([]byte, secretBytes)
 			_, _ = rand.Read(secret) // it never fails
 			*r = Record{State: failover.State{ID: rand.Text(), Role: failover.Alone}, Secret: hex.EncodeToString(secret)}

@@ -23,8 +23,8 @@ import (
 const aheadSize = 256 << 10
 
 // SendAhead sends the standby a large file that is about to be renamed within the data directory, and waits for the
-// transfer, so that other replies need not. Small files go with the next round; SendAhead waits for that round only
-// once enough of them have accumulated.
+// transfer, so that the transfer does not delay other API replies. Small files go with the next round; SendAhead waits
+// for that round only once enough of them have accumulated.
 func (p *Plane) SendAhead(from, to string) {
 	p.mu.Lock()
 	ship, paired := p.ship, p.current().Role == failover.Primary
@@ -45,11 +45,11 @@ func (p *Plane) SendAhead(from, to string) {
 		if full {
 			ctx, cancel := context.WithTimeout(context.Background(), refuseAfter)
 			defer cancel()
-			_ = p.Barrier(ctx) // the caller's reply passes its own barrier
+			_ = p.Barrier(ctx) // the caller's reply waits for the barrier again, and gets any error
 		}
 		return
 	}
-	if sent, err := ship.Ahead(from, rel); err == nil { // otherwise a round carries it
+	if sent, err := ship.Ahead(from, rel); err == nil { // on error, a later round sends the file
 		p.wantRound()
 		<-sent
 	}
@@ -108,7 +108,7 @@ func (p *Plane) sendRounds(t *term, s *stream, replace bool) error {
 		// Delay closing ship: its snapshots keep unsent commits in the write-ahead logs, so the next stream can skip
 		// verification.
 		_ = p.await(ctx, func() bool { return p.current().Role != failover.Primary || p.ship != nil && p.ship != ship })
-		_ = ship.Close() // ship only reads
+		_ = ship.Close() // a Ship only reads, so nothing can be lost
 	})
 	p.update(func() { p.ship, ship.Suspect = ship, len(p.health.damaged) > 0 })
 	answers := s.confirmations()
@@ -135,7 +135,7 @@ func (p *Plane) admit(t *term, theirs hello) (lacks bool, refusal string) {
 	}
 	has := cmp.Or(theirs.History, replica.HistoryAt(theirs.Position))
 	missing, err := p.cfg.Data.Lacks(t.ctx, has)
-	lacks = has.Epoch == 0 && theirs.Position != "" // its journal is unreadable, and may be newer
+	lacks = has.Epoch == 0 && theirs.Position != "" // the partner's journal is unreadable, and may be newer
 	if (missing != "" || lacks) && err == nil && r.MayDiscard(theirs.State, r.Base.Epoch != 0) {
 		missing, err = p.cfg.Data.Lacks(t.ctx, r.Base)
 		lacks = false
@@ -162,7 +162,7 @@ func (p *Plane) admit(t *term, theirs hello) (lacks bool, refusal string) {
 	return false, "the primary is unhealthy: " + p.hello().Unhealthy
 }
 
-// pairWithin is the longest round after which the standby is considered close enough to pair.
+// pairWithin is the threshold for pairing: once a round takes no longer than this, the standby has caught up enough to pair.
 const pairWithin = time.Second
 
 // round sends one round and waits for its confirmation.

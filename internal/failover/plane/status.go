@@ -29,7 +29,7 @@ func (p *Plane) Status() *entropy.FailoverStatus {
 	return s
 }
 
-// Kept returns the copies that the partner has kept; see [replica.Dir.Keep].
+// Kept returns the paths of the old data copies that the partner has saved; see [replica.Dir.Keep].
 func (p *Plane) Kept() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,7 +26,7 @@ type stream struct {
 
 	failed   bool      // the link returned an error
 	tooSlow  bool      // this standby is so slow that it blocks the primary's replies
-	rounds   int       // completed so far
+	rounds   int       // the number of completed rounds
 	resumed  time.Time // when the last wait for the link ended
 	lastSent time.Time // when the standby last sent anything
 }
@@ -45,13 +45,13 @@ func (p *Plane) openStream(c *link.Conn) *stream {
 
 func (s *stream) close() { s.p.update(func() { s.p.stream, s.p.ship, s.p.working = nil, nil, false }) }
 
-// wait runs an operation on the link. The time since the last one was spent on this host, and
-// does not count as the partner's silence.
+// wait runs an operation on the link. The time since the previous operation was spent on this host, and does not count
+// as the partner's silence.
 func (s *stream) wait(op func() error) error {
 	p := s.p
 	p.mu.Lock()
 	p.claimAt, p.working = p.claimAt.Add(time.Since(s.resumed)), false
-	if s.rounds > 2 && time.Since(s.resumed) > stall { // the first rounds catch up
+	if s.rounds > 2 && time.Since(s.resumed) > stall { // the first rounds are slow because they catch up
 		p.stalls.add()
 		s.tooSlow = time.Since(s.resumed) > refuseAfter && p.stalls.has(2, crashWindow)
 	}

@@ -69,8 +69,8 @@ func (p *Plane) Addresses() []string {
 	return slices.DeleteFunc([]string{min(r.Address, r.Self), max(r.Address, r.Self)}, func(a string) bool { return a == "" })
 }
 
-// askWitness polls a witness, and claims when the partner is silent or unhealthy. It claims only
-// after it has compared this plane's history with the witness's mark.
+// askWitness polls a witness, and claims the right to continue alone when the partner is silent or unhealthy. It
+// claims only after it has compared this plane's history with the witness's mark.
 func (p *Plane) askWitness(ctx context.Context, c *link.Conn, w link.WitnessHello) error {
 	for compared := false; ; {
 		p.mu.Lock()
@@ -106,6 +106,6 @@ func (p *Plane) applyAnswer(r *Record, a link.Answer) {
 			"event", p.history.Seq, "acknowledged", a.Acked.Seq)
 	}
 	if r.State = r.Granted(a.Grant); was == failover.Primary && r.Role == failover.Alone && p.stream != nil {
-		p.stream.Close() // it may be stuck
+		p.stream.Close() // the stream may be stuck
 	}
 }

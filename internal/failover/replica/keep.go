@@ -53,7 +53,7 @@ func (d Dir) Keep(ctx context.Context) (path string, err error) {
 	return path, nil
 }
 
-// copyTo links the files that never change, and copies the databases, logs and keys.
+// copyTo hard-links the files that never change, and copies the databases, logs and keys.
 func (d Dir) copyTo(ctx context.Context, to string) error {
 	return datadir.Walk(d.Path, func(rel string, e fs.DirEntry, err error) error {
 		switch {

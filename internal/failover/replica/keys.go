@@ -39,7 +39,7 @@ func (d Dir) checksumsOf(rel string) []string {
 	return names
 }
 
-// RecordKeys records the checksums of the keys that never change, unless they have one.
+// RecordKeys records the checksums of the keys that never change, unless they are already recorded.
 func (d Dir) RecordKeys() (err error) {
 	for _, rel := range fixedKeys {
 		if key, failed := os.ReadFile(d.join(rel)); failed == nil && len(d.checksumsOf(rel)) == 0 {

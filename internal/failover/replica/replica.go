@@ -43,7 +43,7 @@ type Dir struct {
 
 func (d Dir) join(rel string) string { return filepath.Join(d.Path, rel) }
 
-// Position returns the journal's part of a history.
+// Position returns the journal position contained in h.
 func Position(h failover.History) entropy.Position {
 	return entropy.Position{Epoch: h.Epoch, Seq: h.Seq}
 }
@@ -81,7 +81,7 @@ func (d Dir) History(ctx context.Context) (h failover.History, err error) {
 // because the journal's position does not reveal that old events were lost.
 const repairMark = journalFile + ".events-lost-"
 
-// NoteRepair records that a repair has lost events, so that a standby keeps them.
+// NoteRepair records that a repair has lost events, so that a standby keeps its copy of those events.
 func (d Dir) NoteRepair(owner fs.FileInfo) error {
 	path := d.join(repairMark + time.Now().UTC().Format(timeInName))
 	return errors.Join(atomicfile.Write(path, nil, 0o600), system.GiveTo(path, owner))
@@ -94,7 +94,8 @@ func (d Dir) lastRepair() string {
 
 func unreadable(rel string, err error) error { return fmt.Errorf("it cannot read %s: %w", rel, err) }
 
-// Lacks returns the name of a database that is missing data in h, another copy's history, or "" if none is.
+// Lacks compares the directory with h, the history of another copy. It returns the name of a local database that lacks
+// some of that copy's data, or "" if none does.
 func (d Dir) Lacks(ctx context.Context, h failover.History) (string, error) {
 	r, err := journal.OpenReader(ctx, d.join(journalFile))
 	if err != nil {

@@ -46,7 +46,7 @@ func (s Settings) Differences(other Settings) string {
 	return strings.Join(slices.Compact(flags), ", ")
 }
 
-// Drops reports whether s is known to lack a flag that other has.
+// Drops reports whether the flag is set in the other settings and known to be unset in s.
 func (s Settings) Drops(other Settings, flag string) bool {
 	return s != "" && strings.Contains(string(other), flag+"=") && !strings.Contains(string(s), flag+"=")
 }

@@ -1,5 +1,5 @@
-// Package collect finds the files that a run left, and adds them to its completion as artifacts.
-// Workers and entropytest use it.
+// Package collect finds the files that a job's run produced, and adds them to its completion as artifacts. Workers and
+// entropytest use it.
 package collect
 
 import (
@@ -31,8 +31,8 @@ type Wanted struct {
 	// Given lists the inputs that were in the working directory when the run began. Wildcards skip those whose content
 	// is unchanged.
 	Given []entropy.Input
-	// Placed is the workspace's Stamp from before the run. Wildcards match an input written after it, even if its content
-	// is unchanged. Zero means that only the content counts.
+	// Placed is a file system timestamp taken before the run (the workspace's Stamp). Wildcards match an input written
+	// after that time, even if its content is unchanged. Zero means that only the content counts.
 	Placed time.Time
 
 	// Since is the run's start time, for a shared working directory. Artifacts that have not changed since then are
@@ -136,10 +136,10 @@ type collector struct {
 
 	list  []entropy.Artifact
 	files []File
-	seen  map[string]int // by name, the index of the artifact
+	seen  map[string]int // maps each artifact's name to its index
 	bytes int64
-	over  int // files beyond the number that is allowed
-	names int // bytes of the artifacts' names
+	over  int // the number of files in excess of the limit
+	names int // the total length of the artifacts' names, in bytes
 
 	hashed   map[File]entropy.Artifact // digests by location, because several symlinks may lead to one file
 	hits     map[int]bool              // the artifacts that the pattern has matched
@@ -159,7 +159,8 @@ type collector struct {
 	buf       []byte
 }
 
-// cannotRead leaves out a file that cannot be read.
+// cannotRead records that a file was skipped because of a read error, and notes whether the error is a resource
+// shortage or a storage fault.
 func (c *collector) cannotRead(name string, err error) {
 	if isShortage(err) {
 		c.shortage = err
@@ -183,7 +184,7 @@ type place struct {
 	root *os.Root
 }
 
-// open opens the directories.
+// open opens the run's directories from which artifacts may be collected.
 func (c *collector) open() error {
 	for _, p := range []struct {
 		dir string

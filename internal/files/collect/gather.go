@@ -74,7 +74,7 @@ func SavesCopy(spec *entropy.JobSpec, c *entropy.Completion) bool {
 	return keepsArtifacts(spec, c) || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
 }
 
-// markReplaced records in each artifact the hash of the given file with the same name.
+// markReplaced records in each artifact the hash of the input file with the same name.
 func markReplaced(artifacts []entropy.Artifact, given []entropy.Input) {
 	sums := make(map[string]string, len(given))
 	for _, in := range given {

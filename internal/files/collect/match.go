@@ -402,7 +402,7 @@ func LeftOut(names []string, why string) string {
 	return fmt.Sprintf("not kept as artifacts: %s: %s", enumerate(names), why)
 }
 
-// enumerate writes names in quotes, as many as fit into a note.
+// enumerate returns a list of quoted names, shortened to fit into a note.
 func enumerate(names []string) string {
 	var b strings.Builder
 	for i, name := range names {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Only entropytest collects files on these systems.
+// On non-Unix systems, only package entropytest collects files.
 
 func changedAt(fi fs.FileInfo) time.Time { return fi.ModTime() }
 func hasOneLink(fs.FileInfo) bool        { return true }

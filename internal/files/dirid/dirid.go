@@ -20,8 +20,8 @@ func Of(path string) (entropy.Directory, error) {
 	return d, err
 }
 
-// Same reports whether two hosts see one directory. Equal inode numbers alone do not show that:
-// machines that were installed from one image have them too.
+// Same reports whether a and b, which may come from different hosts, identify the same directory. Equal inode numbers
+// alone do not show that: machines that were installed from one image have them too.
 func Same(a, b *entropy.Directory) bool {
 	switch {
 	case a.Inode == 0 || a.Inode != b.Inode:

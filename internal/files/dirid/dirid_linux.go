@@ -36,7 +36,7 @@ func identify(d *entropy.Directory) error {
 	}
 	var system unix.Statfs_t
 	d.Network = unix.Statfs(d.Path, &system) == nil && slices.Contains(networkTypes, uint32(system.Type))
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, Host decides
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without a boot ID, the Host field is compared
 	d.BootID = strings.TrimSpace(string(boot))
 	return nil
 }

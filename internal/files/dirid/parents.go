@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// ParentsVariable is the entry of a batch job's variables that holds the result of [Parents].
-// Control planes of earlier releases would refuse a new field.
+// ParentsVariable is the entry of a batch job's variables that holds the result of [Parents]. A variable is used
+// because control planes of earlier releases would reject a new field.
 const ParentsVariable = "SLURM_PARENT_DIRS"
 
 const (
@@ -17,7 +17,7 @@ const (
 	parentFormat = "%d:%d" // the inode and the creation time
 )
 
-// Parents identifies the directories above d, which is on this host, for [Replaces].
+// Parents returns the encoded identities of the ancestors of the local directory d, for use by [Replaces].
 func Parents(d *entropy.Directory) string {
 	var words []string
 	for _, p := range parents(d) {
@@ -26,8 +26,8 @@ func Parents(d *entropy.Directory) string {
 	return strings.Join(words, " ")
 }
 
-// Replaces reports whether here, a local directory with the same path as old, is a replacement for old. That is so if
-// they share an ancestor, because old's host then sees the new directory too.
+// Replaces reports whether a local directory (here) has replaced an earlier directory with the same path (old). That
+// is so if they share an ancestor, because the earlier directory's host then sees the new one too.
 func Replaces(here, old *entropy.Directory, oldParents string) bool {
 	ours, theirs := parents(here), strings.Fields(oldParents)
 	for i := range min(len(ours), len(theirs)) {
@@ -38,8 +38,8 @@ func Replaces(here, old *entropy.Directory, oldParents string) bool {
 	return false
 }
 
-// Deleted reports whether old, which is missing on this host, was deleted rather than never shared. That is so if this
-// host has one of its ancestors.
+// Deleted reports whether the directory old, which is missing on this host, was deleted rather than never shared. That
+// is so if this host has one of its ancestors.
 func Deleted(old *entropy.Directory, oldParents string) bool {
 	dir := old.Path
 	for word := range strings.FieldsSeq(oldParents) {
@@ -51,7 +51,8 @@ func Deleted(old *entropy.Directory, oldParents string) bool {
 	return false
 }
 
-// isParent reports whether here is the parent of old that a word of [Parents] identifies.
+// isParent reports whether a local directory (here) is the ancestor of old that is identified by word, one entry in
+// the result of [Parents].
 func isParent(here *entropy.Directory, old entropy.Directory, word string) bool {
 	_, err := fmt.Sscanf(word, parentFormat, &old.Inode, &old.Born)
 	return err == nil && Same(&old, here)

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Batch is a good number of files for one call of [Files]; they are all open meanwhile.
+// Batch is the recommended number of files per call of [Files]. They must all be open during the call.
 const Batch = 500
 
 const (
@@ -17,7 +17,7 @@ const (
 // Files flushes files of one file system, and returns the error of each.
 func Files(files []*os.File) []error {
 	errs := make([]error, len(files))
-	if len(files) > few && syncFileSystem(files[0]) == nil { // an error may be about another file
+	if len(files) > few && syncFileSystem(files[0]) == nil { // on error, sync each file: the error may concern an unrelated file
 		for i, f := range files {
 			errs[i] = writeError(f)
 		}

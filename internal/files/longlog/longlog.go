@@ -54,7 +54,7 @@ func (l Log) Writer(size int64) (f *os.File, at, room int64, err error) {
 		if fi, err := f.Stat(); err != nil || fi.Size() == size {
 			return f, size, l.head() - size, err
 		}
-		f.Close() // it was written with another limit
+		f.Close() // the file was written with a different size limit
 	}
 	if err := os.Mkdir(l.end(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, 0, 0, err
@@ -169,7 +169,7 @@ func (l Log) ReadAt(p []byte, offset int64) (n int, from int64, err error) {
 		gone, from := false, offset
 		for i, start := range list {
 			if i+1 < len(list) && list[i+1] <= offset {
-				continue // a later part has it
+				continue // try a later part
 			}
 			from = max(offset, start)
 			n, err := readAt(l.path(start), p, from-start)

@@ -4,7 +4,7 @@ package optional
 
 import "github.com/entropy-fabric/entropy"
 
-// BatchStager stages many artifacts of an assignment with one flush.
+// BatchStager stages many artifacts of an assignment with a single disk flush.
 type BatchStager interface {
 	StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error)
 }
@@ -14,7 +14,7 @@ type LogPutter interface {
 	PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error
 }
 
-// CheckpointLinker gives one job the checkpoints of another.
+// CheckpointLinker makes the checkpoints of one job available to another job.
 type CheckpointLinker interface {
 	LinkCheckpoints(from, to entropy.JobID, manifests []entropy.CheckpointPart) error
 }

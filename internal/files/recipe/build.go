@@ -14,7 +14,7 @@ import (
 
 // The project's own packages are installed once, as editable, in the build's copy of the project. relocate.py then
 // replaces the path of that copy by ProjectVariable, so that jobs share the environment and each imports its own code.
-// Where a recipe asks for a copy, it gets one unless an editable install is known to be equivalent.
+// If a recipe requests a regular (copying) install, that is used unless an editable install is known to be equivalent.
 
 // ProjectVariable is the environment variable with the path of the job's files.
 const ProjectVariable = "ENTROPY_PROJECT_DIR"
@@ -29,19 +29,19 @@ var (
 	uvRunProgram string
 )
 
-// Build is a recipe with the steps that depend on the project.
+// Build is a recipe specialized for one project: the full build script and the files that it depends on.
 type Build struct {
-	Script   string   // for sh -c
-	Paths    []string // more dependencies, if they exist
-	Packages bool     // it installs packages of the project, and must see all of it: their builds may read any file
-	Inputs   []string // the files that those builds depend on, if they exist
-	Layout   []string // the files whose existence it depends on
+	Script   string   // the build script, run with sh -c
+	Paths    []string // additional files that the build depends on, if they exist
+	Packages bool     // the build installs the project's own packages, which may read any project file
+	Inputs   []string // the files that building those packages depends on, if they exist
+	Layout   []string // files whose existence, but not content, affects the build
 
-	runsCode bool   // a package is not declarative
-	metadata string // of the packages
+	runsCode bool   // building some package runs the project's own code
+	metadata string // the text of the packages' metadata files
 }
 
-// Project is a job's files as its worker knows them.
+// Project gives a worker's view of a job's files.
 type Project interface {
 	Files
 	// List returns the files and links of the job's project, if it has one.
@@ -50,7 +50,7 @@ type Project interface {
 	Resolve(name string) string
 }
 
-// Build completes a recipe.
+// Build extends the recipe with the steps and dependencies that the given project needs.
 func (r *Recipe) Build(files Project) Build {
 	f := r.find(files)
 	b := Build{Paths: f.archives}
@@ -122,7 +122,7 @@ func (r *Recipe) installSteps(copied []string) []string {
 		if whole {
 			dir += " --no-editable"
 		}
-		// The locked dependencies are of use even without the project's own packages.
+		// The locked dependencies are useful even if the project's own packages cannot be installed.
 		return []string{": > ../locked", "{ " + uv + "sync --frozen " + uvOptions + dir + " || : > ../unbuilt; }"}
 	case r.kind == pipProject && whole:
 		return []string{pipInstall + dir}
@@ -132,7 +132,8 @@ func (r *Recipe) installSteps(copied []string) []string {
 	return nil
 }
 
-// withUVRun surrounds steps with those that install uv_run.py. The lock is checked first, while the sources are there.
+// withUVRun extends steps to check uv.lock and install uv_run.py. The check comes first, while the project's sources
+// are still present.
 func (r *Recipe) withUVRun(f *finder, steps []string) []string {
 	const program = "etc/entropy/uv_run.py"
 	root, members := path.Dir(r.file), map[string]string{}
@@ -149,8 +150,8 @@ func (r *Recipe) withUVRun(f *finder, steps []string) []string {
 
 var versionFromGit = lazyregexp.New(`setuptools[_-]scm|use_scm_version|hatch-vcs|flit[_-]scm`)
 
-// versionSteps gives a version to a package that would ask Git for it. Like a source archive, it gets a PKG-INFO:
-// SETUPTOOLS_SCM_PRETEND_VERSION would also apply to the dependencies.
+// versionSteps returns the steps that supply a version to a package that would otherwise get it from Git. They write a
+// PKG-INFO file, as in a source archive, because SETUPTOOLS_SCM_PRETEND_VERSION would also affect the dependencies.
 func (f *finder) versionSteps(dir string) []string {
 	text, info, p := f.metadata(dir), path.Join(dir, "PKG-INFO"), readPyproject(f.files, dir).Project
 	if !versionFromGit().MatchString(text) || strings.Contains(strings.ReplaceAll(text, "-", "_"), "fallback_version") ||
@@ -164,12 +165,12 @@ func (f *finder) versionSteps(dir string) []string {
 
 func note(text string) string { return shell.Words("printf", `[entropy: %s]\n`, text) }
 
-// writeStep writes a file of the environment.
+// writeStep returns a shell command that writes a file into the environment.
 func writeStep(name, content string) string {
 	return `mkdir -p "$ENTROPY_ENV_DIR/` + path.Dir(name) + `" && ` + shell.Words("printf", "%s", content) + ` > "$ENTROPY_ENV_DIR/` + name + `"`
 }
 
 func asJSON(v any) string {
-	b, _ := json.Marshal(v) // it has only strings and booleans
+	b, _ := json.Marshal(v) // cannot fail: v has only strings and booleans
 	return string(b)
 }

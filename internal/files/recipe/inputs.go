@@ -11,15 +11,16 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// A build that runs code may read any file. Only a package that is known to be declarative depends on less than the
-// whole project: a needless build costs time, but a missed one gives a wrong result.
+// A build that runs code may read any file. A package therefore depends on the whole project, unless it is known to be
+// declarative, meaning that its build runs none of the project's code. A needless rebuild only costs time, but a
+// missed one gives a wrong result.
 
 // declaration collects the files that a package's metadata refers to.
 type declaration struct {
 	*finder
 	dir      string
-	found    []string // files, from the project's root
-	names    []string // files
+	found    []string // file paths, relative to the project's root
+	names    []string // exact file names
 	patterns []string // files, directories and wildcards
 	data     bool     // a setting installs files outside the modules
 }
@@ -37,7 +38,7 @@ func (f *finder) declaredInputs(dir string) (inputs []string, declarative, data 
 	}
 	for _, pattern := range d.patterns {
 		if at := strings.IndexAny(pattern, "*?[{"); at >= 0 {
-			pattern = pattern[:at] + "*" // backends differ in their wildcards, so only the start counts
+			pattern = pattern[:at] + "*" // build backends differ in wildcard syntax, so match only the prefix
 		}
 		name := f.files.Resolve(path.Join(dir, pattern))
 		start, wild := strings.CutSuffix(name, "*")
@@ -52,7 +53,7 @@ func (f *finder) declaredInputs(dir string) (inputs []string, declarative, data 
 
 var dataFiles = lazyregexp.New(`data[_-]files|\.(external-data|shared-data|shared-scripts|force-include|build-backend\.data)\.`)
 
-// content returns the files that a copy of a declarative package may contain.
+// content returns the files that a non-editable install of a declarative package may contain.
 func (f *finder) content(dir string) (files []string) {
 	for _, name := range f.below(dir) {
 		files = append(files, path.Join(dir, name))
@@ -72,7 +73,7 @@ var (
 	cfgAttribute = lazyregexp.New(`\battr:\s*([\w.]+)`)
 )
 
-// readSetupCfg reports whether setup.cfg is declarative.
+// readSetupCfg collects the files that setup.cfg refers to, and reports whether it is declarative (runs no project code).
 func (d *declaration) readSetupCfg() bool {
 	text := d.text("setup.cfg")
 	for section := range strings.SplitSeq("\n"+text, "\n[") {
@@ -91,8 +92,8 @@ func (d *declaration) readSetupCfg() bool {
 
 var stringAssignment = lazyregexp.New(`(?m)^(\w+) *(?::[^=\n]*)?= *(?:"[^"\n]*"|'[^'\n]*') *(?:#.*)?$`)
 
-// readAttribute adds the module of a name like app.__version__, and reports whether the value is a literal.
-// For any other value, the backend imports the module.
+// readAttribute adds the module that defines an attribute such as app.__version__ to the inputs, and reports whether
+// the attribute's value is a literal. For any other value, the backend imports the module.
 func (d *declaration) readAttribute(name string) (literal bool) {
 	module, attribute := path.Split("/" + strings.ReplaceAll(name, ".", "/"))
 	for _, file := range d.below(d.dir) {
@@ -107,8 +108,8 @@ func (d *declaration) readAttribute(name string) (literal bool) {
 	return literal
 }
 
-// These match a setting in pyproject.toml, written as dotted.key=value. A build setting that is neither inert nor a
-// path counts as code.
+// These match a setting in pyproject.toml, written as dotted.key=value. A build setting that is neither known to be
+// harmless nor a path is assumed to run code.
 var (
 	buildSetting = lazyregexp.New(`^(build-system|project\.(readme|license|license-files)|` +
 		`tool\.(setuptools(_scm)?|distutils|flit|poetry\.(build|readme|scripts)|` +
@@ -121,11 +122,12 @@ var (
 		`uv\.build-backend\.(module-name|module-root|namespace|(source|wheel)-(in|ex)clude))[.=]|^tool\.(hatch|pdm)\.version\.source=(regex|vcs|file)$`)
 	pathSetting = lazyregexp.New(`^(project|tool\.(setuptools\.(dynamic|script-files|data-files|license-files)|setuptools_scm|flit\.external-data|` +
 		`poetry\.(readme|scripts)|(hatch|pdm)\.version\.path|hatch\.build\.hooks\.vcs|uv\.(build-backend\.data|cache-keys\.file)))[.=]`)
-	// copySetting has the path in its key.
+	// copySetting matches the Hatch settings that copy files. Their source path is in the key, not the value.
 	copySetting = lazyregexp.New(`^tool\.hatch\.build(?:\.targets\.wheel)?\.(?:force-include|shared-data|shared-scripts)\.(.+)=`)
 )
 
-// readTOML reports whether pyproject.toml and hatch.toml are declarative.
+// readTOML collects the files that pyproject.toml and hatch.toml refer to, and reports whether both are declarative
+// (run no project code).
 func (d *declaration) readTOML() bool {
 	var settings []string
 	for file, prefix := range map[string]string{pyprojectFile: "", "hatch.toml": "tool.hatch."} {
@@ -163,7 +165,7 @@ func (d *declaration) readTOML() bool {
 func appendSettings(settings []string, key string, value any) []string {
 	switch v := value.(type) {
 	case map[string]any:
-		if len(v) == 0 && strings.Contains(key, ".hooks.") { // that enables a hook
+		if len(v) == 0 && strings.Contains(key, ".hooks.") { // even an empty table enables a hook
 			return append(settings, key+"=")
 		}
 		for name, item := range v {

@@ -16,24 +16,25 @@ import (
 type localPackage struct {
 	dir     string
 	virtual bool // uv installs only its dependencies
-	member  bool // of the recipe's uv workspace
+	member  bool // the package is a member of the recipe's uv workspace
 }
 
 // finder finds the parts of a project that a dependency file refers to.
 type finder struct {
 	files   Project
-	project []string // the paths of its files
+	project []string // the paths of the project's files
 
 	packages []localPackage
 	archives []string // wheels, source archives and directories of them
 	outside  []string // relative paths that leave the project
-	visited  []string // requirements files
+	visited  []string // the requirements files already read
 
-	copies        []string // the paths that the recipe does not call editable
+	copies        []string // the paths that the recipe installs as non-editable
 	copiesMembers bool     // a source in the uv workspace has editable = false
 }
 
-// add notes a path that is relative to base, and returns it if it is a new package, or else "".
+// add records a local dependency whose path, name, is relative to base. If that is a package not seen before, add
+// returns its directory, and otherwise "".
 func (f *finder) add(base, name string) string {
 	switch dir := path.Join(base, name); {
 	case name == "" || path.IsAbs(name) || strings.Contains(name, "://"):
@@ -78,7 +79,7 @@ func (f *finder) addRequirements(file, cwd string, lines []string) {
 	}
 }
 
-// addLinks adds a directory of archives.
+// addLinks records a directory of package archives, as given to --find-links.
 func (f *finder) addLinks(base, name string) {
 	if dir := path.Join(base, name); name != "" && !path.IsAbs(name) && !strings.Contains(name, "://") && !slices.Contains(f.archives, dir) {
 		f.archives = append(f.archives, dir)
@@ -97,7 +98,7 @@ func (f *finder) addWorkspace(root string) {
 	for _, name := range workspace.Tool.UV.FindLinks {
 		f.addLinks(root, name)
 	}
-	for line := range strings.Lines(readText(f.files, path.Join(root, lockFile))) { // every job reads it, and it can have megabytes
+	for line := range strings.Lines(readText(f.files, path.Join(root, lockFile))) { // scan rather than parse: every job reads this file, which can be megabytes
 		var p struct{ Source map[string]string }
 		if !strings.HasPrefix(line, "source") || strings.Contains(line, "://") || toml.Unmarshal([]byte(line), &p) != nil {
 			continue
@@ -120,7 +121,7 @@ func (f *finder) addWorkspace(root string) {
 	}
 }
 
-// addUV adds a path, and the paths among the sources of its dependencies.
+// addUV records a local uv package and the local paths that it lists as dependency sources.
 func (f *finder) addUV(base, name string) {
 	dir := f.add(base, name)
 	if dir == "" {
@@ -144,7 +145,7 @@ func (f *finder) addUV(base, name string) {
 	}
 }
 
-// addPyproject adds a directory unless its pyproject.toml only lists the dependencies of some scripts.
+// addPyproject records dir as a package, unless its pyproject.toml only lists the dependencies of some scripts.
 func (f *finder) addPyproject(dir string) {
 	p := readPyproject(f.files, dir)
 	if p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || exists(f.files, path.Join(dir, "setup.py")) ||

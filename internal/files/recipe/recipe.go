@@ -13,7 +13,7 @@ import (
 
 // Recipe is how an environment is built.
 type Recipe struct {
-	Script   string   // for sh -c
+	Script   string   // the build script, run with sh -c
 	Required []string // paths in the job's working directory
 	Optional []string // paths that are dependencies if they exist
 	Patterns []string // for [path.Match]; matching paths are dependencies too
@@ -70,7 +70,7 @@ func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
 		r.Script, r.Requirements = pipScript+shell.Words("./"+r.file), []string{r.file}
 	case conda:
 		r.Script, r.Requirements = condaScript+shell.Words("./"+r.file), []string{r.file}
-		if ext := path.Ext(r.file); ext != ".yml" && ext != ".yaml" { // conda goes by the extension
+		if ext := path.Ext(r.file); ext != ".yml" && ext != ".yaml" { // conda selects the file format by its extension
 			r.Script = shell.Words("cp", "./"+r.file, "./"+r.file+".yml") + " && " + r.Script + ".yml"
 		}
 	case uvProject:
@@ -96,8 +96,8 @@ func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
 
 var word = lazyregexp.New(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
 
-// namedPaths returns the words of a command that could be paths in the working directory, and
-// those that the shell expands. A lone "*" is left out: it would make every edit a rebuild.
+// namedPaths returns the words of a command that could be paths in the working directory, and those that the shell
+// expands. A lone "*" is left out: every edit would then cause a rebuild.
 func namedPaths(command string) (paths, patterns []string) {
 	for _, m := range word().FindAllStringSubmatch(command, -1) {
 		if p := path.Clean(m[1] + m[2] + m[3]); entropy.LocalPath(p) {

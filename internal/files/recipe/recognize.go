@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
-// kind is what a setup's command is.
+// kind classifies a setup's command: a shell command, or one of the types of dependency file.
 type kind int
 
 const (
@@ -23,7 +23,7 @@ const (
 	requirements
 	conda
 	uvProject
-	pipProject // a pyproject.toml without a sign of uv
+	pipProject // a pyproject.toml that does not appear to use uv
 )
 
 const (
@@ -86,7 +86,8 @@ func kindByName(file string) kind {
 
 var onlyRequirement = lazyregexp.New(`(?m)^(-[rec] |[\w.-]+ *[=~>]= *\d)`)
 
-// mayBeScript reports whether a valid requirements file could as well be a shell script, as one with the line "make" is.
+// mayBeScript reports whether a valid requirements file could also be a shell script, such as a file with the single
+// line "make".
 func mayBeScript(file, content string) bool {
 	ext := path.Ext(file)
 	return ext != ".txt" && ext != ".in" && ext != ".pip" && !onlyRequirement().MatchString(content)
@@ -133,7 +134,7 @@ type condaFile struct {
 }
 
 func parseConda(content string) (c condaFile) {
-	_ = yaml.Unmarshal([]byte(content), &c) // other content leaves it empty
+	_ = yaml.Unmarshal([]byte(content), &c) // c stays empty if this is not a conda file
 	return c
 }
 
@@ -210,7 +211,7 @@ func readText(files Files, name string) string {
 	return decode(raw)
 }
 
-// decode returns text as UTF-8 with line feeds, and anything else as it is.
+// decode converts text to UTF-8 with line feeds. It returns undecodable content unchanged.
 func decode(raw []byte) string {
 	if r, err := textfile.NewReader(bytes.NewReader(raw), textfile.Options{}); err == nil {
 		if text, err := io.ReadAll(io.LimitReader(r, MaxFile)); err == nil {

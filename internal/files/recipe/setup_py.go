@@ -12,7 +12,8 @@ var (
 	// f-string, or a name with its leading dot and trailing equals sign.
 	pythonToken = lazyregexp.New(`#.*|r?(?:(?s:"""(?:\\.|.)*?"""|'''(?:\\.|.)*?''')|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|[()+%]|\*\*|` +
 		`(?i:r?fr?)["']|\.?[\pL_]\w*(?:\s*=+)?`)
-	// readingName lists the names with which setup.py can read files that it names, but can neither find nor run others.
+	// readingName matches the Python identifiers that a declarative setup.py may use. They let it read files by literal
+	// name, but not search for other files or run them.
 	readingName = lazyregexp.New(`^(from|import|with|as|for|in|if|not|and|or|True|False|None|__file__|__name__\s*==|setuptools|os|io|re|codecs|pathlib|` +
 		`\.?(setup|find_(namespace_)?packages|open|Path|path|join|dirname|abspath)|` +
 		`\.(parent|resolve|read|read_text|readlines|splitlines|split|r?strip|startswith|search|group|M|MULTILINE))$`)
@@ -22,7 +23,8 @@ var (
 	pythonBinding = lazyregexp.New(`\b(?:as|for) +(\w+)`)
 )
 
-// readSetupPy reports whether setup.py at most calls setup with literals, find_packages and the text of files that it names.
+// readSetupPy reports whether setup.py is declarative: it does no more than call setup with literals, find_packages,
+// and the contents of explicitly named files.
 func (d *declaration) readSetupPy() bool {
 	text, variables, literals := d.text("setup.py"), make(map[string]bool), make(map[string]bool)
 	for _, m := range pythonBinding().FindAllStringSubmatch(text, -1) {

@@ -21,8 +21,7 @@ const maxHead = 64 << 10
 
 // Program describes a file that Linux can execute, provided that its interpreter is installed.
 type Program struct {
-	// Interpreter is the absolute path that the first line of a script names; ""
-	// for a compiled program.
+	// Interpreter is the absolute path in a script's #! line; "" for a compiled program.
 	Interpreter string
 	// Command is the program that env looks up in PATH, such as python3 in "#!/usr/bin/env python3". It is empty if the
 	// script does not use env.
@@ -108,7 +107,7 @@ func dos(head []byte) bool {
 	return ended && bytes.HasSuffix(first, []byte("\r")) || 2*crlf > lf
 }
 
-// example returns the first line that a script of this name probably needs.
+// example returns a suggested #! line for a script with this file name.
 func example(name string) string {
 	switch filepath.Ext(name) {
 	case ".py":

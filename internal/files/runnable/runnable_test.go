@@ -13,7 +13,7 @@ func TestParse(t *testing.T) {
 	for _, c := range []struct {
 		name, head string
 		want       Program
-		says       string // "" for a file that can be run
+		says       string // text expected in the error; "" if the file can be run
 	}{
 		{"a", "\x7fELF\x02\x01", Program{}, ""},
 		{"a", "#!/bin/sh", Program{Interpreter: "/bin/sh"}, ""},

@@ -16,15 +16,16 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// InCheckpoint is the directory of a checkpoint that has the job's changed files and their state.
+// InCheckpoint is the subdirectory of a checkpoint that holds the job's changed files and their [State].
 const InCheckpoint = ".slurm-directory"
 
 const checkpointState = ".slurm-checkpoint"
 
 var errRewritten = errors.New("it was rewritten while it was being copied")
 
-// Snapshot copies the changes of a running job into an empty directory, for its checkpoint. written reports whether a
-// file is newer than the project. admit is called for each opened file, and can reject it before it is copied.
+// Snapshot copies the changes of a running job into an empty directory, for its checkpoint. The function written
+// reports whether a file is newer than the project. The function admit is called for each opened file, and can reject
+// it before it is copied.
 func (c *Copy) Snapshot(to *os.Root, written func(fs.FileInfo) bool, admit func(fs.FileInfo) error) error {
 	var files []entropy.Artifact
 	err := c.walk(func(root *os.Root, name string, info fs.FileInfo) error {

@@ -52,7 +52,7 @@ func (c *Copy) Restore(from string) error {
 			return err
 		}
 	}
-	for _, e := range c.Start.Entries { // last, because adding to a directory changes its time
+	for _, e := range c.Start.Entries { // set times last, because adding to a directory changes its mtime
 		if e.Modified != 0 && err == nil {
 			err = root.Chtimes(e.Path, time.Time{}, time.Unix(0, e.Modified))
 		}
@@ -81,7 +81,7 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 	}
 	for _, a := range files {
 		if !now.throughLink(a.Name) && !strings.HasPrefix(a.Name, stateDir) {
-			e := cmp.Or(now[a.Name], &Entry{Kind: tree.File, Path: a.Name}) // it may be in ENTROPY_ARTIFACT_DIR
+			e := cmp.Or(now[a.Name], &Entry{Kind: tree.File, Path: a.Name}) // the file may be in ENTROPY_ARTIFACT_DIR instead
 			e.SHA256, now[a.Name] = a.SHA256, e
 		}
 	}
@@ -202,7 +202,7 @@ func makeReadable(root *os.Root, name string, d fs.DirEntry, isNew bool) error {
 	if err != nil || !isNew {
 		return err
 	}
-	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have another owner
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the file may have another owner
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func makeReadable(root *os.Root, name string, d fs.DirEntry, isNew bool) error {
 func (c *Copy) lastingTarget(link, target string) string {
 	for _, dir := range c.Names {
 		if strings.HasPrefix(target+"/", dir+"/") {
-			relative, _ := filepath.Rel(path.Join(dir, link, ".."), target) // both are absolute
+			relative, _ := filepath.Rel(path.Join(dir, link, ".."), target) // cannot fail: both paths are absolute
 			return relative
 		}
 	}

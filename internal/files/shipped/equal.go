@@ -17,7 +17,7 @@ import (
 type equalWrites struct {
 	files, jobs map[string]bool
 	names       map[entropy.JobID]string
-	parents     map[string]entropy.JobID // by name
+	parents     map[string]entropy.JobID // maps a job's name to its parent's ID
 }
 
 var emptyVersion = (&Entry{Kind: tree.File, SHA256: tree.Sum(nil)}).Version()
@@ -66,7 +66,7 @@ func (w *equalWrites) addJob(j *entropy.Job) {
 	w.names[j.ID], w.parents[Name(j)] = Name(j), j.Parent()
 }
 
-// conflicts describes all such files in at most one line.
+// conflicts returns at most one warning, which covers all files that several jobs wrote with identical content.
 func (w *equalWrites) conflicts() []string {
 	if len(w.files) == 0 {
 		return nil

@@ -17,8 +17,8 @@ import (
 
 // Store provides jobs and their files to a [Merge].
 type Store interface {
-	// Jobs returns the job of a dependency, or the members of an array. Those that did not succeed
-	// have all their attempts.
+	// Jobs returns the job that a dependency refers to or, for an array, its members. Unsuccessful jobs include all their
+	// attempts.
 	Jobs(ctx context.Context, d entropy.Dependency) ([]*entropy.Job, error)
 	Open(ctx context.Context, file *Source) (io.ReadCloser, error)
 }
@@ -26,7 +26,7 @@ type Store interface {
 // Is reports whether a job is a batch job whose directory was shipped.
 func Is(spec *entropy.JobSpec) bool { return spec.Batch != nil && spec.Project != nil }
 
-// Name returns the number of a job, as in its output file's name.
+// Name returns the job's number in the form used in the name of its output file.
 func Name(j *entropy.Job) string {
 	if m := j.Spec.Array; m != nil && m.Number != 0 {
 		return fmt.Sprintf("%d_%d", m.Number, m.Index)
@@ -45,7 +45,7 @@ func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 		if files, _ := filesOf(j, t); len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) {
 			return t, lost
 		}
-		if t.StartedAt != nil && t.End != "" && (t.Reason != entropy.ReasonArtifact || t.Usage != nil) { // otherwise it had no process
+		if t.StartedAt != nil && t.End != "" && (t.Reason != entropy.ReasonArtifact || t.Usage != nil) { // otherwise the attempt never started a process
 			lost = cmp.Or(lost, t)
 		}
 	}
@@ -78,7 +78,8 @@ func (m *Merge) Skip(id entropy.JobID) {
 	m.added[id] = true
 }
 
-// Add merges the directory that a job saved and, if a finished job submitted it from the same directory, that job's too.
+// Add merges the directory that j saved. If j was submitted from the same directory by a job that has finished, Add
+// also merges the directory that the submitting job saved.
 func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	m.Skip(j.ID)
 	m.equal.addJob(j)
@@ -153,10 +154,10 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 	return nil
 }
 
-// shippedAt returns when a job's project was made, in Unix nanoseconds.
+// shippedAt returns when a job's directory was shipped, in Unix nanoseconds.
 func shippedAt(j *entropy.Job) (at int64) {
 	if b := j.Spec.Batch; b != nil {
-		at, _ = strconv.ParseInt(b.Variables[TimeVariable], 10, 64) // 0 if it has none
+		at, _ = strconv.ParseInt(b.Variables[TimeVariable], 10, 64) // 0 if the variable is not set
 	}
 	return cmp.Or(at, j.CreatedAt.UnixNano())
 }
@@ -172,7 +173,7 @@ func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
 	for i, a := range files {
 		dir, name, _ := strings.Cut(a.Name, "/")
 		number, member := strings.CutPrefix(dir, "member-")
-		rank, _ := strconv.Atoi(number) // 0 if it is no number
+		rank, _ := strconv.Atoi(number) // 0 if the text is not a number
 		if !member || i <= first || name == "" || rank < 1 || rank >= len(nodes) {
 			rank, name = 0, a.Name
 		}
@@ -262,7 +263,7 @@ func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, erro
 	return s, nil
 }
 
-// Dependencies returns the dependencies whose directory a job continues.
+// Dependencies returns the dependencies from which a job inherits its directory's contents.
 func Dependencies(spec *entropy.JobSpec) []entropy.Dependency {
 	return slices.DeleteFunc(slices.Clone(spec.After), func(d entropy.Dependency) bool { return slurm.ResultDepth(d.Into) == 0 })
 }

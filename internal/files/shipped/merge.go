@@ -19,7 +19,7 @@ type Merge struct {
 	Store Store
 	// Notes describe files that are missing.
 	Notes []string
-	// Members has the files of the nodes after the first, under their names as artifacts.
+	// Members lists the files saved by nodes other than a job's first, under their artifact names.
 	Members []Entry
 
 	versions  map[string]map[string]*Entry // by path, then by Entry.Mark
@@ -44,7 +44,7 @@ func (m *Merge) addState(s *State) {
 		mark := e.Mark()
 		if same := m.versions[e.Path][mark]; same == nil {
 			m.versions[e.Path][mark] = &e
-		} else if !slices.Equal(same.Follows, e.Follows) { // it has won a conflict in one branch
+		} else if !slices.Equal(same.Follows, e.Follows) { // the same write won a conflict in one branch, so merge the histories
 			same.replace(&e)
 		}
 	}
@@ -109,8 +109,8 @@ func (e *Entry) Job() string {
 	return job
 }
 
-// WrittenBy reports whether one of the jobs, by [Name], wrote e or the same content at its path.
-// A job that fetches a child's file writes it again.
+// WrittenBy reports whether one of the given jobs, keyed by [Name], wrote e or wrote the same content to the same
+// path. The latter happens when a job fetches a child's file.
 func (m *Merge) WrittenBy(e *Entry, jobs map[string]bool) bool {
 	for _, other := range m.versions[e.Path] {
 		if jobs[other.Job()] && other.Version() == e.Version() {
@@ -144,7 +144,7 @@ func unreplaced(all []*Entry) []*Entry {
 	})
 }
 
-// before reports whether e was written before a time, which may be 0.
+// before reports whether e was written before the given time in Unix nanoseconds. It returns false if that time is 0.
 func (e *Entry) before(at int64) bool {
 	return at != 0 && (e.At.UnixNano() < at || e.Changed != 0 && e.Changed < at)
 }
@@ -156,7 +156,7 @@ func resolve(versions map[string]*Entry) (winner Entry, others []Entry) {
 		return *all[0], nil
 	}
 	rivals := unreplaced(all)
-	if len(rivals) == 0 { // clocks disagree
+	if len(rivals) == 0 { // possible if the hosts' clocks disagree
 		rivals = all
 	}
 	var last *Entry

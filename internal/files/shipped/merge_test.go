@@ -35,7 +35,8 @@ func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) E
 	return e
 }
 
-// join merges some of the writes, checks the result, and returns it with the writes that it stands for.
+// join merges the writes with the given indexes and checks the result. It returns the winning entry and the set of
+// writes that the entry includes.
 func (h *history) join(t *testing.T, ids []int) (*Entry, map[int64]bool) {
 	t.Helper()
 	var m Merge
@@ -82,7 +83,7 @@ func TestMergeFollowsWritesAndNotContents(t *testing.T) {
 			if n := h.IntN(4); n > 0 {
 				old, seen = h.join(t, h.Perm(len(h.saved))[:min(n, len(h.saved))])
 			}
-			for range 1 + h.IntN(2) { // nodes
+			for range 1 + h.IntN(2) { // one or two nodes
 				h.write(old, seen, submitted, ended)
 			}
 		}

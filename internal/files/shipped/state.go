@@ -40,7 +40,7 @@ type Entry struct {
 	Kind     byte   `json:"kind"`
 	Path     string `json:"path"`
 	SHA256   string `json:"sha256,omitempty"`
-	Target   string `json:"target,omitempty"`   // of a link
+	Target   string `json:"target,omitempty"`   // the target of a symlink
 	Modified int64  `json:"modified,omitempty"` // Unix nanoseconds
 
 	Changed int64 `json:"changed,omitempty"` // when it was written, in Unix nanoseconds; a job can set Modified, but not this
@@ -68,7 +68,7 @@ type Source struct {
 	entropy.Artifact
 	Job     entropy.JobID
 	Attempt int // 0 for the job's result
-	Index   int // among its artifacts
+	Index   int // the index in the list of artifacts
 }
 
 // Start is the initial state of an attempt's directory, as sent by the control plane.
@@ -86,15 +86,15 @@ type Start struct {
 }
 
 const (
-	stateDir    = ".slurm-state/" // package jobs repeats it, because it cannot import this one
+	stateDir    = ".slurm-state/" // duplicated in package jobs, which cannot import this package
 	maxReplaced = 64
 )
 
-// StateName returns the name of the artifact with an assignment's state. It is unique, because
-// earlier releases pass it on like any other file.
+// StateName returns the name of the artifact that holds an assignment's [State]. The name is unique to the assignment,
+// because earlier releases pass the artifact to dependent jobs like any other file.
 func StateName(id entropy.AssignmentID) string { return stateDir + string(id) }
 
-// Saved reports whether a completion has the state of a directory.
+// Saved reports whether a completion's artifacts include a saved directory [State].
 func Saved(c *entropy.Completion) bool {
 	return len(c.Artifacts) > 0 && c.Artifacts[len(c.Artifacts)-1].Name == StateName(c.AssignmentID)
 }
@@ -140,12 +140,13 @@ const DeclinedVariable = "SLURM_DECLINED_FILES"
 // directory. It uses the same clock as that job's Entry.Changed.
 const TimeVariable = "SLURM_SHIPPED_AT"
 
-// Mark identifies a write. The time distinguishes attempts, and jobs of different control planes.
+// Mark returns a unique identifier for the write. It includes a time, to distinguish attempts and the jobs of
+// different control planes.
 func (e *Entry) Mark() string {
 	return tree.Sum(fmt.Appendln(nil, e.Writer, e.At.UnixMilli(), e.Version(), e.Path))[:11]
 }
 
-// Supersedes reports whether e descends from the content of a submitter's file.
+// Supersedes reports whether e was derived from the content of old, a file in the submitter's directory.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 
 // replace adds olds, which are ordered oldest first, and all their ancestors to e's history.
@@ -182,8 +183,8 @@ func shorten(history []string) (short []string) {
 	return short
 }
 
-// inherit links e to the entry that its job started with, and reports whether e is a new write. touched means that the
-// job wrote the file, even if its content is unchanged.
+// inherit links e to the entry that its job started with, and reports whether e is a new write. If touched is true, it
+// means that the job wrote the file, even if its content is unchanged.
 func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
 	if e.Same = e.Version() == old.Version(); e.Same && !touched {
 		source := e.Source
@@ -195,7 +196,7 @@ func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
 	return true
 }
 
-// fromProject returns a project's entry as the start of a history.
+// fromProject converts an entry of the shipped project into the first entry of a write history.
 func fromProject(e Entry) *Entry {
 	e.Shipped = map[string]int64{e.Version(): 0}
 	return &e
@@ -209,7 +210,7 @@ func (e *Entry) sign(writer string, ended time.Time, shipped int64) {
 	}
 }
 
-// Index has entries by path.
+// Index maps paths to entries.
 type Index map[string]*Entry
 
 // AddTree adds the entries of a tree, in place of those with the same paths.

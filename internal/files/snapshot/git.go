@@ -25,7 +25,7 @@ func excludeFile(dir string) string {
 	return filepath.Join(git, "info", "exclude")
 }
 
-// pathIn returns the path that a file names after a prefix, or "" if there is no such file.
+// pathIn reads a file that contains prefix followed by a path, and returns that path. It returns "" if there is no such file.
 func pathIn(file, prefix string) string {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return ""

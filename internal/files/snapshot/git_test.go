@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// wantShipped checks the files that Go and Python ship of a project, and returns the notes of each.
+// wantShipped checks which of a project's files the Go and Python clients ship, and returns each client's notes.
 func wantShipped(t *testing.T, dir string, want []string) (notes [2]string) {
 	t.Helper()
 	s, err := Project(t.Context(), dir, Options{})
@@ -141,7 +141,7 @@ func TestRandomRepositoriesShipWhatGitDoesNotIgnore(t *testing.T) {
 					below = append(below, name)
 				}
 			}
-			if len(below) > 0 { // otherwise pkg may be ignored, which is an exception
+			if len(below) > 0 { // otherwise pkg itself may be ignored, and then shipping deliberately differs from Git
 				wantShipped(t, dir+"/lab/pkg", below)
 			}
 		})
@@ -186,7 +186,7 @@ func TestUninitializedSubmodulesGetANote(t *testing.T) {
 	}
 }
 
-// Random ignore files hide most patterns behind others, so this gives each a directory of its own.
+// In random ignore files most patterns are shadowed by others, so this test gives each pattern its own directory.
 func TestEachUnusualPatternMatchesAsInGit(t *testing.T) {
 	g, dir, files := generator{t: t}, t.TempDir(), map[string]string{}
 	g.git(dir, "", "init", "--template=")

@@ -15,7 +15,7 @@ import (
 
 // stamp is file metadata that changes whenever the file's content does.
 type stamp struct {
-	name              string // only where files have no inode number
+	name              string // set only on systems without inode numbers
 	device, inode     uint64
 	size              int64
 	modified, changed int64 // nanoseconds
@@ -55,7 +55,7 @@ func DefaultCacheDir() string {
 // hashCache remembers the hashes of one directory's files and packs between runs. Losing it
 // costs only time, so its errors are ignored. It is safe for concurrent use between load and save.
 type hashCache struct {
-	file  string // "" means none
+	file  string // the path of the cache file; "" disables it
 	began time.Time
 	old   map[string]string
 
@@ -83,7 +83,7 @@ func (c *hashCache) load() {
 	}
 }
 
-// of returns the hash that is remembered under a key, or computes it.
+// of returns the hash cached under key, or calls compute if there is none.
 func (c *hashCache) of(key string, compute func() (string, error)) (sum string, err error) {
 	sum, known := c.old[key]
 	if !known {
@@ -100,8 +100,8 @@ func (c *hashCache) of(key string, compute func() (string, error)) (sum string, 
 	return sum, nil
 }
 
-// ofFile returns the hash of a file; compute must verify the stamp after reading. The hash of a file
-// that was just written is cached only if waiting for it to settle costs less than hashing it again.
+// ofFile returns the hash of a file; compute must verify the stamp after reading. The hash of a file that was just
+// written is cached only if waiting until its stamp is reliable costs less than hashing it again.
 func (c *hashCache) ofFile(s stamp, compute func() (string, error)) (string, error) {
 	unsettled := s.settlesAt().Sub(c.began)
 	if c.file == "" || unsettled > min(s.hashTime(), 2*time.Second) {

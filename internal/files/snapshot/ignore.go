@@ -22,7 +22,7 @@ var ignoreFiles = []string{".gitignore", ownIgnoreFile}
 // rule is one line of an ignore file; see gitignore(5).
 type rule struct {
 	pattern  *regexp.Regexp
-	base     string // the directory of its file, [bytewise], with a final slash unless it is ""
+	base     string // the ignore file's directory, in [bytewise] form, with a final slash unless it is ""
 	anchored bool   // it matches the path below base, and not just the name
 	dirOnly  bool
 	negated  bool
@@ -51,7 +51,7 @@ func (rs rules) match(path string, dir bool) (git *rule) {
 	return git
 }
 
-// withFile returns rs and the rules of a file, which need not exist.
+// withFile returns rs extended by the rules in an ignore file, which need not exist.
 func (rs rules) withFile(file, base string) (rules, error) {
 	if info, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && info.IsDir() {
 		return rs, nil
@@ -118,7 +118,7 @@ func inheritedRules(dir string) (rs rules, prefix string, err error) {
 	return rs, prefix, nil
 }
 
-// parseRule reports false for comments, blank lines, and patterns that match nothing.
+// parseRule parses one line of an ignore file. It returns false for comments, blank lines, and patterns that match nothing.
 func parseRule(line string) (r rule, ok bool) {
 	end := len(strings.TrimRight(line, " "))
 	escaped := (end - len(strings.TrimRight(line[:end], `\`))) % 2 // an odd number of backslashes keeps one space

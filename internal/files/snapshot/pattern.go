@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// bytewise returns a string with one character for each byte of s. Git matches bytes, and package regexp characters.
+// bytewise returns a string with one character for each byte of s. This is needed because Git matches bytes, whereas
+// package regexp matches characters.
 func bytewise(s string) string {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return s
@@ -53,7 +54,7 @@ func byteExpr(c byte) string { return fmt.Sprintf(`\x%02x`, c) }
 // starsExpr translates a run of stars, given the text before and after its first star.
 func starsExpr(before, after string) (expr, rest string) {
 	rest = strings.TrimLeft(after, "*")
-	// Git compares a literal prefix separately, so the stars after one count as the start of the pattern.
+	// Git compares a literal prefix separately, so the stars after such a prefix count as the start of the pattern.
 	if rest != after && (strings.HasSuffix(before, "/") || !strings.ContainsAny(before, `*?[\`)) {
 		if strings.HasPrefix(rest, "/") {
 			return "(?:.*/)?", rest[1:]
@@ -68,7 +69,7 @@ func starsExpr(before, after string) (expr, rest string) {
 // className matches a name such as [:digit:].
 var className = lazyregexp.New(`^\[:([^\]]*):\]`)
 
-// classes has the first and last byte of each range of a class.
+// classes maps each character class name to its byte ranges, written as pairs of first and last byte.
 var classes = map[string]string{
 	"alnum": "09AZaz", "alpha": "AZaz", "blank": "\t\t  ", "cntrl": "\x00\x1f\x7f\x7f", "digit": "09", "graph": "!~",
 	"lower": "az", "print": " ~", "punct": "!/:@[`{~", "space": "\t\n\r\r  ", "upper": "AZ", "xdigit": "09AFaf",
@@ -80,7 +81,7 @@ func bracketExpr(glob string) (expr, rest string) {
 	if negated {
 		glob = glob[1:]
 	}
-	var ranges []byte // as in classes
+	var ranges []byte // pairs of first and last byte, as in classes
 	for len(ranges) == 0 || !strings.HasPrefix(glob, "]") {
 		if name := className().FindStringSubmatch(glob); name != nil {
 			if classes[name[1]] == "" {

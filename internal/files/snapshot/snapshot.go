@@ -29,15 +29,15 @@ const (
 
 // Options configures a snapshot.
 type Options struct {
-	// Links has Ship or Keep by the link's path in the project. The key "" applies to all others.
+	// Links maps the path of a symlink that leaves the project to Ship or Keep. The key "" sets the default.
 	Links map[string]string
 	// CacheDir is where the hashes of unchanged files are cached; "" disables the cache.
 	CacheDir string
-	// JobOutput has the output files of the calling job, which a project leaves out.
+	// JobOutput lists the output files of the calling job, which are excluded from a project.
 	JobOutput []fs.FileInfo
 	// NoIgnoreFiles disables a project's .gitignore and .entropyignore files.
 	NoIgnoreFiles bool
-	// Omit has the paths of files to leave out. A directory with nothing else is left out too.
+	// Omit holds the paths of files to exclude. A directory that contains only such files is excluded too.
 	Omit map[string]bool
 
 	limit int // overrides the maximum number of entries, for tests
@@ -58,10 +58,10 @@ type Snapshot struct {
 	sources  []source // one for each entry
 	members  [][]int  // the entries in each blob
 	hashes   *hashCache
-	held     atomic.Int64 // bytes of all source.content
+	held     atomic.Int64 // the total size of the file contents held in sources
 }
 
-// source is where a file's content is.
+// source locates a file's content, on disk or in memory.
 type source struct {
 	local   string
 	stamp   stamp
@@ -208,7 +208,7 @@ func hashLarge(ctx context.Context, from *source) (string, error) {
 // HashFile returns the SHA-256 of a standalone regular file.
 func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir string) (string, error) {
 	if info.Size() < tree.LargeFile {
-		cacheDir = "" // reading it is as fast as reading the cache
+		cacheDir = "" // hashing a small file is as fast as reading the cache
 	}
 	hashes := newHashCache(cacheDir, local)
 	hashes.load()
@@ -217,9 +217,9 @@ func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir stri
 	return hashes.ofFile(from.stamp, func() (string, error) { return hashLarge(ctx, from) })
 }
 
-// A pack ends after a file with a probability that is proportional to the file's weight, decided
-// by its hash. An edit therefore changes the pack of that file and leaves the others as they were.
-// The Python client uses the same rule.
+// Pack boundaries are content-defined: a file's hash decides whether the pack ends after it, with a probability
+// proportional to the file's weight. An edit therefore changes the pack of that file and leaves the others as they
+// were. The Python client uses the same rule.
 const (
 	packWeight = 512 << 10 // average total weight of a pack
 	fileWeight = 2 << 10   // added to a file's size to give its weight
@@ -313,7 +313,7 @@ type Blob struct {
 	SHA256 string
 	Size   int64
 	Files  int    // number of files in it
-	Local  string // its file, or the directory that it was made from
+	Local  string // the local file or directory that the blob was made from
 
 	content func() ([]byte, error) // if nil, the content is read from Local
 }

@@ -67,7 +67,7 @@ func put(ctx context.Context, service entropy.Service, b *Blob, content io.ReadS
 		return service.PutBlob(ctx, b.SHA256, b.Size, body)
 	}
 	at, err := resumer.ResumeBlob(ctx, b.SHA256, b.Size, b.Size, strings.NewReader(""))
-	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an older control plane
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an older control plane has no resumable uploads
 		return service.PutBlob(ctx, b.SHA256, b.Size, body)
 	}
 	progress(0, at)

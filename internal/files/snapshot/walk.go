@@ -100,9 +100,9 @@ func isDir(local string) bool {
 	return err == nil && info.IsDir()
 }
 
-// excluded reports whether a project leaves something out. A link to a directory counts as a
-// directory, unlike in Git: "data/" is meant for a linked data set too. Only an .entropyignore
-// can bring back .git or an environment.
+// excluded reports whether a file or directory is excluded from a project. A link to a directory counts as a
+// directory, unlike in Git: "data/" is meant for a linked data set too. Only an .entropyignore can re-include .git or
+// an environment.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
 		if !r.negated {

@@ -69,7 +69,7 @@ func Copy(ctx context.Context, entries []Entry, from, to string, addMode uint32,
 	for i := 0; i < len(links) && err == nil; i++ {
 		err = unlessThere(os.Symlink(links[i].Target, to+"/"+links[i].Path))
 	}
-	for i := 0; i < len(dirs) && err == nil; i++ { // last, because a new entry changes the time
+	for i := 0; i < len(dirs) && err == nil; i++ { // set times last, because creating an entry changes its directory's mtime
 		err = copyTime(from+"/"+dirs[i].Path, to+"/"+dirs[i].Path)
 	}
 	return err

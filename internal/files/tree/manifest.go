@@ -1,4 +1,4 @@
-// Package tree is the format of a directory that is shipped with a job, and its files on a worker.
+// Package tree defines the format of a directory that is shipped with a job, and copies its files on a worker.
 //
 // A tree is a manifest and the blobs that it lists. Small files are concatenated into packs, so
 // that thousands of them cost a few requests and flushes. A large file is a blob of its own.
@@ -41,7 +41,7 @@ const (
 	Link = 'l'
 )
 
-// Blob is stored content: a pack, or one file.
+// Blob is a unit of stored content: either one large file, or a pack of concatenated small files.
 type Blob struct {
 	SHA256 string
 	Size   int64
@@ -56,7 +56,7 @@ type Entry struct {
 	SHA256 string
 	Blob   int // index into Manifest.Blobs; -1 for an empty file
 	Offset int64
-	Target string // of a link
+	Target string // the target of a symlink
 
 	Modified int64 // of a file or directory, in nanoseconds since 1970; 0 if unknown. See [Manifest.EncodeTimes].
 }
@@ -237,7 +237,7 @@ func (m *Manifest) Inputs() (files []entropy.Input) {
 	return files
 }
 
-// AddTree adds another tree as the directory dir.
+// AddTree adds the entries of another tree under the directory dir.
 func (m *Manifest) AddTree(dir string, other *Manifest) {
 	first := len(m.Blobs)
 	m.Blobs = append(m.Blobs, other.Blobs...)
@@ -250,8 +250,8 @@ func (m *Manifest) AddTree(dir string, other *Manifest) {
 	}
 }
 
-// AddInputs adds files that are blobs of their own, and the directories that they are in. It
-// does not check them: pass the encoded result through [Parse].
+// AddInputs adds input files, each as a separate blob, together with their parent directories. It does not check them:
+// pass the encoded result through [Parse].
 func (m *Manifest) AddInputs(inputs []entropy.Input) {
 	dirs, blobs := map[string]bool{".": true, "/": true}, make(map[Blob]int)
 	var addDir func(dir string)
@@ -281,7 +281,7 @@ type Store interface {
 	Open(sha256 string) (io.ReadSeekCloser, int64, error)
 }
 
-// Stored checks a stored manifest and returns it.
+// Stored reads the manifest with the given hash from store, and validates it.
 func Stored(store Store, sum string) (*Manifest, error) {
 	r, _, err := store.Open(sum)
 	if err != nil {
@@ -291,14 +291,14 @@ func Stored(store Store, sum string) (*Manifest, error) {
 	return Read(r, sum)
 }
 
-// StoredBlobs checks a stored manifest and returns its blobs.
+// StoredBlobs is like [Stored], but returns only the manifest's blobs.
 func StoredBlobs(store Store, sum string) ([]Blob, error) {
 	m, err := Stored(store, sum)
 	if err != nil {
 		return nil, err
 	}
 	for i := range m.Blobs {
-		m.Blobs[i].SHA256 = strings.Clone(m.Blobs[i].SHA256) // so that they do not keep the text in memory
+		m.Blobs[i].SHA256 = strings.Clone(m.Blobs[i].SHA256) // copy, so that the hashes do not keep the whole manifest in memory
 	}
 	return m.Blobs, nil
 }

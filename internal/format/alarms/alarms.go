@@ -1,5 +1,5 @@
-// Package alarms names the kinds of [entropy.Alarm], adds alarms to a status, and reads them back.
-// Code that reacts to an alarm looks at its kind and subject. Only this package looks at its text.
+// Package alarms defines the kinds of [entropy.Alarm], adds alarms to a status, and reads them back. Code that reacts
+// to an alarm looks at its kind and subject. Only this package looks at its text.
 package alarms
 
 import (
@@ -28,7 +28,7 @@ const (
 	Fast       = entropy.ChannelFast    // WORKER/TENANT
 	Braked     = "braked"               // WORKER/TENANT
 	Hanging    = "hanging"              // WORKER/TENANT
-	Stuck      = entropy.ChannelStuck   // JOB; none for the count of the jobs that are not named
+	Stuck      = entropy.ChannelStuck   // JOB; empty for the alarm that counts the remaining stuck jobs
 	Restricted = "restricted"           // WORKER/TENANT/RESTRICTION
 
 	ClockUnsettled = "clock_unsettled"
@@ -64,7 +64,7 @@ func New(kind, subject, format string, args ...any) entropy.Alarm {
 	return entropy.Alarm{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)}
 }
 
-// Add adds alarms to both lists of a status. Nothing else may change those lists.
+// Add adds alarms to both of a status's alarm lists, the typed one and the text one. Nothing else may change those lists.
 func Add(st *entropy.Status, all ...entropy.Alarm) {
 	for _, a := range all {
 		st.AlarmDetails, st.Alarms = append(st.AlarmDetails, a), append(st.Alarms, Line(a))
@@ -79,8 +79,8 @@ func Line(a entropy.Alarm) string {
 	return a.Text + "; " + a.Hint
 }
 
-// Key identifies an alarm for as long as it lasts. Only an alarm that passes on the text of
-// another source is identified by that text.
+// Key returns an identifier that is stable while the alarm lasts. It depends on the alarm's text only if the alarm
+// merely relays text from another source.
 func Key(a entropy.Alarm) string {
 	if a.Kind == Other || a.Kind == WorkerWarning {
 		return a.Kind + ":" + a.Subject + ":" + TextKey(a)
@@ -91,7 +91,8 @@ func Key(a entropy.Alarm) string {
 // amounts matches the numbers in a text that change while its alarm lasts. It does not match digits inside a name.
 var amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
 
-// TextKey is the key that releases without typed alarms used: the line without its amounts.
+// TextKey returns the key that earlier releases, which had no typed alarms, used: the alarm's text without the numbers
+// that vary.
 func TextKey(a entropy.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
 
 // Of returns the alarms of a status. An older control plane sends only text; of that, Of

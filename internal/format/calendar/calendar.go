@@ -1,4 +1,5 @@
-// Package calendar reads iCalendar files (RFC 5545) as mutes, and expands their recurrence rules.
+// Package calendar reads iCalendar files (RFC 5545) as mutes (periods in which alarms are suppressed), and expands
+// their recurrence rules.
 package calendar
 
 import (
@@ -16,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// Calendar is the content of a file.
+// Calendar is the parsed content of an iCalendar file.
 type Calendar struct {
 	Mutes []entropy.EntropyMute // each with the UID of its event
 	UIDs  []string              // UIDs of all events, including those that mute nothing
@@ -45,8 +46,8 @@ type parser struct {
 	skipped     int
 }
 
-// Read returns the events of a file as mutes. Dates, and times without a zone, are in local; nil
-// means the zone that the file names, else UTC. An event that cannot be read is an error.
+// Read returns the events of a file as mutes. Dates, and times without a zone, are interpreted in the given location.
+// If that is nil, the file's own zone applies, or else UTC. An event that cannot be read is an error.
 func Read(r io.Reader, local *time.Location) (*Calendar, error) {
 	p := &parser{definitions: map[string]*definition{}, zones: map[string]*time.Location{}}
 	if err := p.read(r); err != nil {

@@ -21,7 +21,7 @@ func shorten(s string) string { return strings.ToValidUTF8(s[:min(len(s), longes
 
 func uid(e component) string { return shorten(e.value("UID")) }
 
-// event adds the mutes of an event: one for each rule, and one for each single date.
+// event adds the mutes of an event: one for each recurrence rule, and one for each single date.
 func (p *parser) event(e component) error {
 	if err := supported(e); err != nil {
 		return err
@@ -106,7 +106,8 @@ func (p *parser) ending(e component, start time.Time, day bool) (end time.Time, 
 	return end, err
 }
 
-// dates returns the occurrences that EXDATE or RDATE properties list, given the first one.
+// dates returns the time windows listed by EXDATE or RDATE properties. The event's first occurrence supplies the
+// default zone, time of day and length.
 func (p *parser) dates(properties []*ics.BaseProperty, first entropy.TimeWindow, wholeDays bool) (all []entropy.TimeWindow, err error) {
 	zone := first.From.Location()
 	length := wall(first.To.In(zone), time.UTC).Sub(wall(first.From, time.UTC))
@@ -143,7 +144,7 @@ func parameter(property *ics.BaseProperty, name string) string {
 	return ""
 }
 
-// moment reads a date or a time of a property. Without a TZID it is in zone; nil means p.local.
+// moment parses a date or time from a property. A value without a TZID is interpreted in zone or, if that is nil, in p.local.
 func (p *parser) moment(property *ics.BaseProperty, text string, zone *time.Location) (at time.Time, day bool, err error) {
 	plain, utc := strings.CutSuffix(strings.NewReplacer("-", "", ":", "").Replace(strings.ToUpper(text)), "Z")
 	day = !strings.Contains(plain, "T")
@@ -167,7 +168,7 @@ func (p *parser) moment(property *ics.BaseProperty, text string, zone *time.Loca
 
 var duration = lazyregexp.New(`^\+?P(?:(\d{1,4})W)?(?:(\d{1,5})D)?(?:T(?:(\d{1,6})H)?(?:(\d{1,7})M)?(?:(\d{1,9})S)?)?$`)
 
-// after returns the time that is a DURATION after another. Days and weeks follow the wall clock.
+// after returns start plus the iCalendar DURATION in text. Days and weeks follow the wall clock.
 func after(start time.Time, text string) (time.Time, error) {
 	parts := duration().FindStringSubmatch(strings.ToUpper(text))
 	if parts == nil {

@@ -17,7 +17,7 @@ const (
 	mostPerDay = 24
 	// mostOccurrences bounds the expansion of one rule: 50 years of an hourly one.
 	mostOccurrences = 50 * 366 * mostPerDay
-	// lastYear ends a rule that has no end of its own.
+	// lastYear is the year in which the expansion of an endless rule stops.
 	lastYear = 2200
 	// longestInterval keeps the library's date arithmetic from overflowing.
 	longestInterval = 10_000
@@ -47,7 +47,7 @@ func NewRecurrence(m *entropy.EntropyMute) (*Recurrence, error) {
 	}
 	r := &Recurrence{zone: zone, length: wall(m.Until.In(zone), time.UTC).Sub(wall(m.From.In(zone), time.UTC)), except: map[int64]bool{},
 		next: rule.Iterator(), starts: []int64{m.From.Unix()}}
-	if r.length <= 0 { // within the hour that is repeated in the fall
+	if r.length <= 0 { // possible within the hour that repeats when daylight saving time ends
 		r.length = m.Until.Sub(m.From)
 	}
 	for text := range strings.FieldsSeq(m.Except) {
@@ -78,7 +78,7 @@ func parseRule(text string, start time.Time) (*rrule.RRule, error) {
 	switch {
 	case o.Freq > rrule.HOURLY || max(1, len(o.Byhour))*max(1, len(o.Byminute))*max(1, len(o.Bysecond)) > mostPerDay:
 		return nil, fmt.Errorf("it repeats more than %d times a day", mostPerDay)
-	case o.Freq == rrule.HOURLY && strings.Contains(strings.Join(parts, ";"), "BY"): // the library may never return from these
+	case o.Freq == rrule.HOURLY && strings.Contains(strings.Join(parts, ";"), "BY"): // the rrule library may loop forever on such rules
 		return nil, errors.New("an hourly rule cannot have BY parts; use FREQ=DAILY with BYHOUR")
 	case len(o.Byeaster) > 0 || slices.ContainsFunc(o.Byweekday, func(d rrule.Weekday) bool {
 		return max(d.N(), -d.N()) > 5 && (o.Freq == rrule.MONTHLY || len(o.Bymonth) > 0)
@@ -106,8 +106,8 @@ func checkWork(o rrule.ROption, start time.Time) error {
 	case len(o.Bymonth)+len(o.Byweekno)+len(o.Byyearday)+len(o.Bymonthday)+len(o.Byweekday) > mostDays:
 		return fmt.Errorf("it lists more than %d months, weeks and days", mostDays)
 	}
-	// The library searches for a match until the year 9999, whatever UNTIL says. The calendar
-	// repeats every 400 years, so a trial that starts 200 to 600 years before then is as good.
+	// The library searches for a match until the year 9999, regardless of UNTIL. The calendar repeats every 400 years, so
+	// a trial that starts 200 to 600 years before 9999 gives the same answer sooner.
 	o.Dtstart, o.Until, o.Count = wall(start, time.UTC).AddDate((9799-start.Year())/400*400, 0, 0), time.Time{}, 0
 	trial, err := rrule.NewRRule(o)
 	if err != nil {

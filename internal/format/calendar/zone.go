@@ -32,7 +32,7 @@ type definition struct {
 // observance is the newest STANDARD or DAYLIGHT part of a definition.
 type observance struct{ start, offset string }
 
-// usualZones stand in for a definition that has a private name and the same offsets.
+// usualZones lists the zones that may replace a VTIMEZONE with a nonstandard name, if their offsets match.
 var usualZones = []string{
 	"Europe/London", "Europe/Berlin", "Europe/Helsinki", "Atlantic/Azores", "America/St_Johns", "America/Halifax", "America/New_York", "America/Chicago",
 	"America/Denver", "America/Los_Angeles", "America/Anchorage", "Australia/Adelaide", "Australia/Sydney", "Pacific/Auckland",
@@ -86,7 +86,7 @@ func (d *definition) similar() *time.Location {
 		if south {
 			a, b = b, a
 		}
-		// Outlook starts both parts in January 1601, which does not reveal the hemisphere.
+		// Outlook starts both STANDARD and DAYLIGHT in January 1601, which does not reveal the hemisphere.
 		if a.Format("-0700") == d.standard.offset && b.Format("-0700") == d.daylight.offset &&
 			(month(d.daylight) == month(d.standard) || month(d.daylight) > month(d.standard) == south) {
 			return zone

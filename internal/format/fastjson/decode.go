@@ -16,7 +16,7 @@ type reader func(b []byte, v reflect.Value) (rest []byte, ok bool)
 
 var readers sync.Map // by reflect.Type
 
-// Unmarshal is json.Unmarshal into a pointer to a zero value.
+// Unmarshal is like json.Unmarshal, but pointer must point to a zero value.
 func Unmarshal(b []byte, pointer any) error {
 	v := reflect.ValueOf(pointer).Elem()
 	if rest, ok := cached(&readers, v.Type(), readerOf)(b, v); ok && (len(rest) == 0 || string(rest) == "\n") {
@@ -50,7 +50,7 @@ func readerOf(t reflect.Type) reader {
 	return readForeign
 }
 
-// readForeign finds the end of a value, and leaves the value to encoding/json.
+// readForeign finds the end of a value, and decodes it with encoding/json.
 func readForeign(b []byte, v reflect.Value) ([]byte, bool) {
 	if rest, null := bytes.CutPrefix(b, []byte("null")); null && v.Kind() == reflect.Pointer {
 		return rest, true
@@ -74,8 +74,8 @@ func readForeign(b []byte, v reflect.Value) ([]byte, bool) {
 	return nil, false
 }
 
-// literalLength returns the length of the string at the start of b with its quotes, or 0 unless
-// that is valid and has no escapes.
+// literalLength returns the length, including quotes, of the JSON string at the start of b. It returns 0 if the string
+// is invalid or contains escapes.
 func literalLength(b []byte) int {
 	if len(b) == 0 || b[0] != '"' {
 		return 0

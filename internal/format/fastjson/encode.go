@@ -19,13 +19,13 @@ type writer func(b []byte, p unsafe.Pointer) ([]byte, error)
 type field struct {
 	name   string // with its quotes and colon
 	offset uintptr
-	omit   func(p unsafe.Pointer) bool // reports whether to omit the field; nil means never
+	omit   func(p unsafe.Pointer) bool // reports whether to omit the field; nil if it is never omitted
 	write  writer
-	word   int // offset of a word that is zero only if the field is omitted, as a fast path; -1 if none
+	word   int // fast path: offset of a machine word that is zero only if the field is omitted; -1 if none
 }
 
-// Appender returns a function that appends the JSON of a struct to b. It copies the struct's
-// own raw messages unchecked.
+// Appender returns a function that appends the JSON of a struct to b. The struct's top-level json.RawMessage fields
+// are copied without validation.
 func Appender[T any]() func(b []byte, v *T) ([]byte, error) {
 	write := structWriter(reflect.TypeFor[T](), true)
 	return func(b []byte, v *T) ([]byte, error) { return write(b, unsafe.Pointer(v)) }
@@ -33,7 +33,7 @@ func Appender[T any]() func(b []byte, v *T) ([]byte, error) {
 
 // For returns a function that encodes values of T as encoding/json does.
 func For[T any]() func(v *T) ([]byte, error) {
-	write := sync.OnceValue(func() writer { return writerOf(reflect.TypeFor[T]()) }) // most commands encode nothing
+	write := sync.OnceValue(func() writer { return writerOf(reflect.TypeFor[T]()) }) // built lazily, because most CLI commands encode nothing
 	return func(v *T) ([]byte, error) { return write()(make([]byte, 0, 256), unsafe.Pointer(v)) }
 }
 
@@ -99,7 +99,7 @@ func writerOf(t reflect.Type) writer {
 	return foreign(t)
 }
 
-// foreign leaves a type to encoding/json.
+// foreign returns a writer that encodes values of type t with encoding/json.
 func foreign(t reflect.Type) writer {
 	return func(b []byte, p unsafe.Pointer) ([]byte, error) {
 		text, err := json.Marshal(reflect.NewAt(t, p).Interface())
@@ -112,7 +112,7 @@ func writeTime(b []byte, p unsafe.Pointer) ([]byte, error) {
 	return append(b, '"'), err
 }
 
-// writeStringMap grows b only once, because an environment may be large.
+// writeStringMap encodes a map[string]string. It grows b only once, because a job's environment may be large.
 func writeStringMap(b []byte, p unsafe.Pointer) ([]byte, error) {
 	m := *(*map[string]string)(p)
 	if m == nil {
@@ -144,7 +144,7 @@ func pointerWriter(write writer) writer {
 
 func sliceWriter(write writer, size uintptr) writer {
 	return func(b []byte, p unsafe.Pointer) (_ []byte, err error) {
-		s := *(*[]byte)(p) // only its start and length count
+		s := *(*[]byte)(p) // any slice has this header; only its pointer and length are used
 		if s == nil {
 			return append(b, "null"...), nil
 		}
@@ -197,12 +197,12 @@ func structWriter(t reflect.Type, trustRaw bool) writer {
 	}
 }
 
-// emptyWord returns the value of field.word.
+// emptyWord returns the offset of a machine word in t that is zero only if the field is omitted, or -1; see field.word.
 func emptyWord(t reflect.Type, options string) int {
 	const size = unsafe.Sizeof(uintptr(0))
 	switch kind := t.Kind(); {
 	case options == "omitempty" && (kind == reflect.String || kind == reflect.Slice):
-		return int(size) // the length
+		return int(size) // the offset of the length word
 	case options != "" && t.Size() == size && kind != reflect.Struct && kind != reflect.Array:
 		return 0
 	}

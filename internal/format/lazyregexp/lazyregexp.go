@@ -9,9 +9,8 @@ import (
 	"sync"
 )
 
-// New returns a function that returns the compiled expression. It panics as
-// [regexp.MustCompile] does; in a test binary New itself does, so every package's tests check
-// its expressions.
+// New returns a function that returns the compiled expression. That function panics if expr is invalid. In a test
+// binary New compiles expr immediately, so that every package's tests check its expressions.
 func New(expr string) func() *regexp.Regexp {
 	compiled := sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
 	if len(os.Args) > 0 && strings.HasSuffix(os.Args[0], ".test") {

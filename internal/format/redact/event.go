@@ -20,7 +20,7 @@ type exportRule struct {
 	keep []string
 	// drop lists the paths to remove: hashes of secrets, and proofs of identity.
 	drop []string
-	// mask keeps the keys of the objects at these paths, and hides the values.
+	// mask lists the paths of objects whose keys are published but whose values are hidden.
 	mask []string
 	// requests is set if the attrs may contain an action request; see [Requests].
 	requests bool
@@ -46,7 +46,7 @@ var exports = map[string]exportRule{
 	entropy.KindFailover:   {},
 }
 
-// Known reports whether events of a kind of entity have a rule.
+// Known reports whether the given entity kind has a redaction rule.
 func Known(kind string) bool {
 	_, ok := exports[kind]
 	return ok
@@ -63,7 +63,7 @@ func Attrs(e *entropy.Event) json.RawMessage {
 		return Withheld("there is no rule for events of this kind", len(e.Attrs))
 	}
 	attrs := e.Attrs
-	if kind == entropy.KindJob && !rule.touches(attrs) { // most events
+	if kind == entropy.KindJob && !rule.touches(attrs) { // fast path: most events need no redaction
 		return attrs
 	}
 	if rule.keep != nil {
@@ -86,7 +86,7 @@ func Attrs(e *entropy.Event) json.RawMessage {
 	return attrs
 }
 
-// touches reports whether a path of drop or mask may begin at a member of attrs.
+// touches reports whether attrs may need redaction, because a path in r.drop or r.mask starts with one of its top-level keys.
 func (r *exportRule) touches(attrs json.RawMessage) bool {
 	return !skim.Object(attrs, func(name, _ []byte) bool {
 		begins := func(path string) bool { return len(path) >= len(name) && path[:len(name)] == string(name) }

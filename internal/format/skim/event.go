@@ -46,7 +46,7 @@ func eventMember(e *entropy.Event, name, value []byte) bool {
 	return err == nil
 }
 
-// labels adds an object of strings to a map.
+// labels decodes a JSON object with string values into *m, and reports whether it succeeded.
 func labels(text []byte, m *map[string]string) bool {
 	if *m == nil {
 		*m = map[string]string{}

@@ -18,7 +18,7 @@ type JobAttrs struct {
 	Grant        *struct{}      `json:"grant"`
 }
 
-// JobSpec is the part of a spec that names a job.
+// JobSpec holds the fields of a spec from which the analyzer derives a job's name.
 type JobSpec struct {
 	Name, Handler, Image, Queue, Tenant string
 	Command                             []string // may be skipped if Name is set

@@ -21,8 +21,8 @@ const (
 	longestShared = 256
 )
 
-// Event replaces e by the event in text, as encoding/json reads it. Its attributes may share
-// the memory of text.
+// Event decodes text into e, replacing its contents, with the same result as encoding/json. e.Attrs may share memory
+// with text.
 func (r *Reader) Event(text []byte, e *entropy.Event) error {
 	*e = entropy.Event{}
 	if Object(text, func(name, value []byte) bool { return r.Member(e, name, value) }) {
@@ -74,7 +74,7 @@ func Again[T ~string](value []byte, s, last *T) bool {
 		return true
 	}
 	ok := String(value, s)
-	if ok && string(value[1:len(value)-1]) == string(*s) { // it has no escape
+	if ok && string(value[1:len(value)-1]) == string(*s) { // the string contains no escapes
 		*last = *s
 	}
 	return ok

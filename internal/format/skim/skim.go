@@ -72,8 +72,8 @@ func space(b []byte, i int) int {
 	return i
 }
 
-// value returns the end of the value that begins at i, or 0 when it is invalid. So do
-// object, list, quoted, number and digits.
+// value returns the end of the value that begins at i, or 0 when it is invalid. The functions object, list, quoted,
+// number and digits follow the same convention.
 func value(b []byte, i, depth int) int {
 	switch c := at(b, i); {
 	case depth > maxDepth:

@@ -34,8 +34,7 @@ func agreeOnce(t *testing.T, r *Reader, text []byte) {
 	}
 }
 
-// An event with every field is skimmed, and no damage to one byte makes skim and
-// encoding/json disagree.
+// The fast path decodes an event that has every field set, and agrees with encoding/json after any one byte is corrupted.
 func TestEvent(t *testing.T) {
 	var e entropy.Event
 	if !Object([]byte(whole), func(name, value []byte) bool { return eventMember(&e, name, value) }) {

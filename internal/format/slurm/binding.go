@@ -12,10 +12,10 @@ type Binding struct {
 
 	tasksPerGPU int
 	gpusPerTask int
-	list        [][]int // the GPUs of a node's tasks; it is repeated as needed
+	list        [][]int // the GPUs for each task on a node; the list wraps around as needed
 }
 
-// maxBindings limits the list of map_gpu and mask_gpu, with its repetitions.
+// maxBindings limits the length of a map_gpu or mask_gpu list after its repetitions are expanded.
 const maxBindings = 1 << 16
 
 // ParseBinding reads the value of --gpu-bind.
@@ -75,7 +75,7 @@ func parseGPUMask(text string) (gpus []int, err error) {
 	return gpus, err
 }
 
-// Select returns which of a step's GPUs on a node belong to the task with a local ID.
+// Select returns which of a step's GPUs on a node belong to the task with the given node-local ID.
 func (b *Binding) Select(gpus []int, local int) (own []int, err error) {
 	switch {
 	case len(gpus) == 0:

@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// OutputLinks returns the links to a batch job's output and error files. Dir is its ENTROPY_BATCH.
+// OutputLinks returns the paths of the links to a batch job's output and error files. dir is the value of the job's
+// ENTROPY_BATCH variable.
 func OutputLinks(dir string) [2]string { return [2]string{dir + "/output", dir + "/error"} }
 
 // noIndex is the value of %a outside an array.

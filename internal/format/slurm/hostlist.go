@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// MaxHosts bounds the names that a host list expands to.
+// MaxHosts is the maximum number of names that a host list may expand to.
 const MaxHosts = 65_536
 
-// maxHostName bounds each of those names, in bytes.
+// maxHostName is the maximum length of an expanded host name, in bytes.
 const maxHostName = 255
 
 // ExpandHosts returns the names in a host list such as "gpu[01-03,7],login".
@@ -38,13 +38,13 @@ func ExpandHosts(list string) ([]string, error) {
 	return names, nil
 }
 
-// expandHost expands the brackets of one name into at most room names.
+// expandHost expands the bracketed ranges in one name. The argument room limits the number of results.
 func expandHost(name string, room int) (names []string, ok bool) {
 	prefix, rest, ranged := strings.Cut(name, "[")
 	if !ranged {
 		return []string{name}, room > 0 && len(name) <= maxHostName && !strings.Contains(name, "]")
 	}
-	if strings.Count(rest, "[") >= maxHostName { // each adds a digit, and a level of recursion
+	if strings.Count(rest, "[") >= maxHostName { // each bracket adds at least one digit, and a level of recursion
 		return nil, false
 	}
 	ranges, suffix, closed := strings.Cut(rest, "]")

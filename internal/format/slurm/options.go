@@ -89,7 +89,7 @@ func (o Options) Set(name, value string) {
 	o[name] = value
 }
 
-// Override applies every option in stronger on top of o.
+// Override sets each of the given options in o, replacing any existing value.
 func (o Options) Override(stronger Options) {
 	for name, value := range stronger {
 		o.Set(name, value)
@@ -207,7 +207,7 @@ func (t Table) ParseLine(words []string, into Options) (problems []error) {
 		switch words, err = t.Parse(words, into); {
 		case err != nil:
 			problems = append(problems, err)
-			if len(words) > 0 && !strings.HasPrefix(words[0], "-") { // probably its value
+			if len(words) > 0 && !strings.HasPrefix(words[0], "-") { // probably the value of the invalid option
 				words = words[1:]
 			}
 		case len(words) > 0:

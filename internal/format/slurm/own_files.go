@@ -19,7 +19,8 @@ func NamesOneJob(pattern string, array bool) bool {
 	return !strings.Contains(pattern, `\`) && (has["j"] || has["J"] || has["A"] && (has["a"] || !array))
 }
 
-// KeepOld renames an output file of an earlier job, and returns a note about that, or "" if there is nothing to keep.
+// KeepOld renames an output file left by an earlier job, and returns a message for the user, or "" if there was
+// nothing to keep.
 func KeepOld(name string) (note string, err error) {
 	if info, err := os.Lstat(name); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return "", nil //nolint:nilerr // opening the file reports it
@@ -28,7 +29,7 @@ func KeepOld(name string) (note string, err error) {
 	for ; err == nil; _, err = os.Lstat(kept) {
 		kept += OldSuffix
 	}
-	if err := os.Rename(name, kept); os.IsNotExist(err) { // another step was faster
+	if err := os.Rename(name, kept); os.IsNotExist(err) { // another step has already renamed it
 		return "", nil
 	} else if err != nil {
 		return "", fmt.Errorf("the job's output would overwrite that of an earlier job of the same number: %w", err)

@@ -38,5 +38,5 @@ func ResultDepth(dir string) int {
 	return 0
 }
 
-// ResultRoot returns where in a directory from [ResultDir] the combined files of all dependencies are put.
+// ResultRoot returns the path that receives the merged files of all dependencies, within a directory returned by [ResultDir].
 func ResultRoot(dir string) string { return dir + strings.Repeat("/0", ResultDepth(dir)-1) }

@@ -88,7 +88,7 @@ func (o Options) Shape() (s Shape, err error) {
 func (s *Shape) TasksOn(node int) int { return ceilDiv(s.Tasks-node, s.Nodes) }
 
 func (o Options) memory(s *Shape) (int64, error) {
-	for name, times := range map[string]int{"mem": 1, "mem-per-cpu": max(s.CPUs, 1), "mem-per-gpu": s.GPUs} { // they exclude each other
+	for name, times := range map[string]int{"mem": 1, "mem-per-cpu": max(s.CPUs, 1), "mem-per-gpu": s.GPUs} { // mutually exclusive options
 		if o.Has(name) {
 			size, err := ParseSize(o[name])
 			if err != nil {
@@ -186,7 +186,7 @@ func Repeats(counts []int) string {
 	return strings.Join(parts, ",")
 }
 
-// Repeated returns count i of a list that [Repeats] wrote, or 0 if it has none.
+// Repeated returns the i-th count in a list formatted by [Repeats], or 0 if the list is too short.
 func Repeated(list string, i int) int {
 	for part := range strings.SplitSeq(list, ",") {
 		count, times := 0, 1

@@ -39,7 +39,7 @@ func (o Options) Caveats() (warnings []string) {
 	if strings.HasSuffix(o["gpu-bind"], "closest") {
 		warnings = append(warnings, "--gpu-bind=closest is not supported; each task sees all GPUs of its step, unless you use --gpu-bind=single:1")
 	}
-	total, _ := Options{"gpus": o["gpus"]}.Shape() // it may be unset
+	total, _ := Options{"gpus": o["gpus"]}.Shape() // --gpus may be unset
 	if s, err := o.Shape(); err == nil && total.GPUs > 0 && total.GPUs%s.Nodes != 0 {
 		warnings = append(warnings, fmt.Sprintf("--gpus=%.80s is rounded up to %d, because each of the %d nodes gets the same number",
 			o["gpus"], s.GPUs*s.Nodes, s.Nodes))

@@ -14,7 +14,7 @@ const MaxDepth = 64
 
 // Fault describes an error in JSON text and its location.
 type Fault struct {
-	Path   string // as in .jobs[3].spec.queue; built from the inside out
+	Path   string // the location, such as .jobs[3].spec.queue; built from the innermost element outward
 	Offset int
 	What   string
 }
@@ -41,8 +41,8 @@ type scanner struct {
 // Check validates JSON text of any structure.
 func Check(b []byte) error { return check(b, anyValue, false) }
 
-// Scan validates JSON text against the type that into points to. If leaves is set, it also decodes times and durations,
-// to locate the one that encoding/json rejected.
+// Scan validates JSON text against the type of the destination pointer. If leaves is set, it also decodes times and
+// durations, to locate the one that encoding/json rejected.
 func Scan(b []byte, into any, leaves bool) error {
 	return check(b, shapeOf(reflect.TypeOf(into).Elem()), leaves)
 }
@@ -313,7 +313,7 @@ type keys struct {
 	known  uint64 // for a struct: bit set of the fields seen
 	few    [8][]byte
 	n      int
-	many   map[string]struct{} // for other objects: the keys that do not fit in few
+	many   map[string]struct{} // for other objects: the keys that do not fit in the array few
 }
 
 // add records a key and returns the shape of its value, or the reason that the key is invalid.

@@ -56,7 +56,7 @@ var (
 	typeReader   = reflect.TypeFor[json.Unmarshaler]()
 )
 
-// makeShape does not handle types that contain themselves; no request type does.
+// makeShape builds the shape of t. It does not support recursive types, which no request uses.
 func makeShape(t reflect.Type) *shape {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

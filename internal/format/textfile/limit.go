@@ -13,7 +13,7 @@ const maxLine = 16 << 20
 // hold a line of any length in memory, such as encoding/csv.
 func LimitLines(r io.Reader) io.Reader { return &lineLimiter{r: r, end: '\n', what: "a line"} }
 
-// LimitXML is like [LimitLines] for the text between two tags: a large document may be one line.
+// LimitXML is like [LimitLines], but limits the text between two tags, because a large XML document may be a single line.
 func LimitXML(r io.Reader) io.Reader { return &lineLimiter{r: r, end: '<', what: "an XML element"} }
 
 type lineLimiter struct {

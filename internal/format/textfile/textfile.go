@@ -135,7 +135,7 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 	return in, "", nil
 }
 
-// decode finds the encoding and returns its name.
+// decode detects the input's encoding, sets up its conversion to UTF-8, and returns the encoding's name.
 func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, error) {
 	if m := xmlEncoding().FindSubmatch(head); named == "" && m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
 		named = string(m[1])

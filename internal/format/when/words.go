@@ -196,7 +196,7 @@ func century(y token) int {
 	return n
 }
 
-// short reads a date that begins with a day or a month.
+// short parses a numeric date that begins with the day or the month rather than the year.
 func (r *reading) short(a, b, c token, sep byte) error {
 	if len(c.text) != 4 && (len(c.text) != 2 || r.style.First == "" && sep != '.') {
 		return errors.New("whose year is not clear: set times.first to day or month, or times.format")

@@ -47,7 +47,7 @@ type Decoder struct {
 	listed bool // the next value is an element of a list or map
 }
 
-// Documents returns the documents of a file, each a map.
+// Documents parses the YAML documents in text. Each must be a mapping.
 func (d *Decoder) Documents(text []byte) ([]*yaml.Node, error) {
 	if len(text) > MaxSize {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%s is larger than %d bytes", d.File, MaxSize)
@@ -68,7 +68,7 @@ func (d *Decoder) Documents(text []byte) ([]*yaml.Node, error) {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "%s: %s", d.File, strings.TrimPrefix(err.Error(), "yaml: ")).WithHint("%s", hint)
 		}
 		if len(root.Content) == 1 && root.Content[0].Tag == "!!null" {
-			continue // only comments
+			continue // the document has only comments
 		}
 		if len(root.Content) != 1 || root.Content[0].Kind != yaml.MappingNode {
 			return nil, d.Errorf(root, "the file must be a map of keys and values")
@@ -107,7 +107,7 @@ func (d *Decoder) Read(n *yaml.Node, v any, path string) error {
 	return d.value(n, reflect.ValueOf(v).Elem(), path)
 }
 
-// enter counts a value and returns it with aliases followed.
+// enter counts a node toward the limits, and returns it with any alias resolved.
 func (d *Decoder) enter(n *yaml.Node) (*yaml.Node, error) {
 	d.nodes++
 	for n.Kind == yaml.AliasNode && d.nodes <= MaxNodes {

@@ -16,10 +16,10 @@ import (
 
 const (
 	pollInterval  = 5 * time.Second // far below any idle timeout
-	retryInterval = time.Minute     // after the host has refused every lock
+	retryInterval = time.Minute     // the delay before trying again after every lock command has failed
 )
 
-// While holds a lock against sleep whenever busy reports true, until ctx ends.
+// While prevents the host from sleeping whenever busy reports true, until ctx ends.
 func While(ctx context.Context, busy func() bool, log *slog.Logger) {
 	commands, warned := lockCommands(), 0
 	for len(commands) > 0 && retry.Sleep(ctx, pollInterval) == nil {
@@ -42,8 +42,8 @@ func While(ctx context.Context, busy func() bool, log *slog.Logger) {
 	}
 }
 
-// lockCommands returns commands that hold a lock until their input ends, the strongest first.
-// A desktop's idle timer may respect only a sleep lock, which logind does not grant to every account.
+// lockCommands returns commands that inhibit sleep until their input ends, the strongest first. A desktop's idle timer
+// may respect only a sleep lock, which logind does not grant to every account.
 func lockCommands() (commands [][]string) {
 	if runtime.GOOS == "darwin" {
 		return [][]string{{"caffeinate", "-i", "cat"}}
@@ -56,7 +56,8 @@ func lockCommands() (commands [][]string) {
 	return commands
 }
 
-// hold runs a command while busy. Its input is a pipe, so the lock also ends if this process is killed.
+// hold runs a command that inhibits sleep, for as long as busy returns true. Its input is a pipe, so the lock also
+// ends if this process is killed.
 func hold(ctx context.Context, command []string, busy func() bool) error {
 	cmd := exec.Command(command[0], command[1:]...)
 	var stderr bytes.Buffer

@@ -69,8 +69,8 @@ func verdict(report *entropy.Evacuation) error {
 // Words formats a state for display.
 func Words(s entropy.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// Ordered returns the Poll for an evacuation requested through the control plane. first is the reply to that request,
-// and lookUp returns the worker's current state.
+// Ordered returns the Poll for an evacuation requested through the control plane. The argument first is the reply to
+// that request, and lookUp returns the worker's current state.
 func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
 	seq, incarnation := first.HeartbeatSeq, first.Incarnation
 	return func(ctx context.Context) (*entropy.Evacuation, error) {

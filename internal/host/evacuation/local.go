@@ -78,7 +78,7 @@ func (d Dir) Pending(t Trigger, now time.Time) (r Request, ok bool, err error) {
 // Publish stores the worker's report.
 func (d Dir) Publish(r Report) error { return d.write("report", r) }
 
-// Poll returns the poll for a request that was just made.
+// Poll returns a [Poll] that reads the worker's report on the request just made with the given ID.
 func (d Dir) Poll(t Trigger, id string) Poll {
 	limit := time.Now().Add(agentTimeout)
 	return func(context.Context) (*entropy.Evacuation, error) {

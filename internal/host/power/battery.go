@@ -67,7 +67,7 @@ func (b Battery) text(supply, attribute string) string {
 	return strings.TrimSpace(string(data))
 }
 
-// number returns the magnitude of the first attribute that exists, or 0.
+// number returns the absolute value of the first attribute that exists, or 0.
 func (b Battery) number(supply string, attributes ...string) float64 {
 	for _, a := range attributes {
 		if n, err := strconv.ParseInt(b.text(supply, a), 10, 64); err == nil {

@@ -23,10 +23,11 @@ const (
 type Reading struct {
 	OnBattery bool
 	Low       bool          // on battery, and about to run out or be switched off
-	Runtime   time.Duration // left on battery; 0 means unknown
+	Runtime   time.Duration // the remaining time on battery; 0 means unknown
 }
 
-// window returns the time for an evacuation. Runtime estimates are optimistic, so it uses half.
+// window returns the time allowed for an evacuation. It uses half of the battery's runtime, because such estimates are
+// optimistic.
 func (r Reading) window() time.Duration {
 	w := min(cmp.Or(r.Runtime/2, unknownWindow), longestWindow)
 	if r.Low {
@@ -38,7 +39,7 @@ func (r Reading) window() time.Duration {
 // Source is a power supply.
 type Source interface {
 	Read(context.Context) (Reading, error)
-	// String names it in a sentence, as in "UPS rack@nas".
+	// String returns the source's name for use in messages, such as "UPS rack@nas".
 	String() string
 }
 

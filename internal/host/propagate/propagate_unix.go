@@ -20,8 +20,8 @@ func Record(env map[string]string) {
 	}
 }
 
-// Apply gives this process the settings in env, and removes them from it. If the hard limit is
-// too low, Apply raises the stack limit that far and returns an error.
+// Apply gives this process the settings in env, and deletes them from env. If the hard limit is too low, Apply raises
+// the stack limit to the hard limit and returns an error.
 func Apply(env map[string]string) error {
 	if mask, ok := UmaskOf(env); ok {
 		syscall.Umask(mask)

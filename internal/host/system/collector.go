@@ -28,10 +28,10 @@ func PaceCollector(getenv func(string) string) {
 
 var pacing sync.Once
 
-// pacer remembers the last collection.
+// pacer holds the statistics from the last garbage collection.
 type pacer struct {
 	at        time.Time
-	allocated uint64      // total bytes allocated by then
+	allocated uint64      // total bytes allocated as of that collection
 	release   *time.Timer // frees a burst's garbage if no collection follows; may be nil
 }
 

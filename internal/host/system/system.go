@@ -38,8 +38,8 @@ func OwnerOf(fi fs.FileInfo) int {
 	return int(st.Uid)
 }
 
-// GiveTo gives the file at path the same owner and group as like, which must come from package os. It does nothing
-// unless this process is root, because other users cannot give files away.
+// GiveTo gives the file at path the same owner and group as the given FileInfo, which must come from package os. It
+// does nothing unless this process is root, because other users cannot give files away.
 func GiveTo(path string, like fs.FileInfo) error {
 	st, ok := like.Sys().(*syscall.Stat_t)
 	if !ok || os.Geteuid() != 0 {

@@ -25,7 +25,7 @@ func memory() (all, available int64) {
 	return int64(n), 0
 }
 
-// syncAll begins to write everything, and then waits for the drive's cache.
+// syncAll schedules all dirty data for writing, and then flushes the drive's cache.
 func syncAll(f *os.File) error { return errors.Join(unix.Sync(), f.Sync()) }
 
 func synchronized() bool { return false } // not reported on macOS

@@ -14,11 +14,11 @@ import (
 // Command is the command line of a service.
 type Command struct {
 	Args []string
-	Env  map[string]string // nil for a running process
+	Env  map[string]string // nil if the command line was read from a running process
 	Dir  string            // the working directory
 }
 
-// Command returns what the service runs at its next start.
+// Command returns the command line that the service will run at its next start.
 func (u Unit) Command() (Command, error) {
 	c := Command{Env: map[string]string{}, Dir: cmp.Or(strings.TrimLeft(u.property("WorkingDirectory"), "!-"), "/")}
 	for _, word := range splitWords(u.property("Environment")) {
@@ -45,7 +45,7 @@ func (u Unit) Command() (Command, error) {
 		}
 		word = os.Expand(word, func(name string) string { return c.Env[name] })
 		flag, last := strings.HasPrefix(word, "-"), len(c.Args)-1
-		if inValue && !flag { // systemctl drops quotes, but a server has no positional arguments
+		if inValue && !flag { // rejoin a split value: systemctl drops quotes, and servers take no positional arguments
 			c.Args[last] += " " + word
 			continue
 		}

@@ -53,7 +53,7 @@ func parseValue(text string, i int) (string, int) {
 	return strings.TrimSpace(string(value)), i
 }
 
-// SetVariable returns an EnvironmentFile in which a variable has a value. The other lines stay as they are.
+// SetVariable returns the text of an EnvironmentFile with key set to value. The other lines are unchanged.
 func SetVariable(text, key, value string) string {
 	if strings.ContainsAny(value, "\\\n\"'") {
 		value = `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(value) + `"`

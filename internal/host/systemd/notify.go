@@ -20,7 +20,7 @@ func WithNotify(ctx context.Context, socket string) context.Context {
 	return context.WithValue(ctx, readyKey{}, sync.OnceFunc(func() {
 		if conn, err := net.Dial("unixgram", socket); err == nil {
 			defer conn.Close()
-			_, _ = conn.Write([]byte("READY=1")) // systemd reports a service that never becomes ready
+			_, _ = conn.Write([]byte("READY=1")) // if this fails, systemd reports that the service never became ready
 		}
 	}))
 }

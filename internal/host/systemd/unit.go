@@ -40,7 +40,7 @@ type Manager struct {
 // Own returns the manager that this process may control.
 func Own(env func(string) string) Manager { return Manager{User: os.Geteuid() != 0, Env: env} }
 
-// ConfigDir returns /etc, or the account's counterpart.
+// ConfigDir returns /etc, or the user's configuration directory for a user manager.
 func (m Manager) ConfigDir() string {
 	if !m.User {
 		return "/etc"
@@ -48,7 +48,7 @@ func (m Manager) ConfigDir() string {
 	return cmp.Or(m.Env("XDG_CONFIG_HOME"), filepath.Join(m.Env("HOME"), ".config"))
 }
 
-// UnitFile returns the path of a unit that no package provides.
+// UnitFile returns the path for a unit file that is installed locally, not by a package.
 func (m Manager) UnitFile(name string) string {
 	if m.User {
 		return filepath.Join(m.ConfigDir(), "systemd/user", name+".service")
@@ -56,7 +56,7 @@ func (m Manager) UnitFile(name string) string {
 	return "/etc/systemd/system/" + name + ".service"
 }
 
-// Advice returns a call of systemctl or journalctl as a user would type it.
+// Advice returns a systemctl or journalctl command line as a user would type it.
 func (m Manager) Advice(program string, args ...string) string {
 	if m.User {
 		return program + " --user " + strings.Join(args, " ")
@@ -102,7 +102,8 @@ func (m Manager) Unit(name string) (Unit, error) {
 	return u, err
 }
 
-// AwaitedMounts returns the mount units that are still starting. The system's worker does not start before they have ended.
+// AwaitedMounts returns the mount units that are still starting. The system's worker does not start until they have
+// finished starting.
 func (m Manager) AwaitedMounts(ctx context.Context) (units []string) {
 	if m.User {
 		return nil
@@ -146,7 +147,7 @@ func (u Unit) Installed() bool { return u.property("ExecStart") != "" }
 // Active reports whether the service has started and still runs.
 func (u Unit) Active() bool { return u.property("ActiveState") == "active" }
 
-// InUse reports whether the service runs, tries to, or starts at boot.
+// InUse reports whether the service is running, is trying to start, or is enabled at boot.
 func (u Unit) InUse() bool {
 	return strings.HasPrefix(u.property("ActiveState"), "activ") || strings.HasPrefix(u.property("UnitFileState"), "enabled")
 }
@@ -154,5 +155,5 @@ func (u Unit) InUse() bool {
 // PID returns the ID of the service's main process, or "0".
 func (u Unit) PID() string { return cmp.Or(u.property("MainPID"), "0") }
 
-// Account returns the service's User=, or "" if it runs as its manager does.
+// Account returns the service's User=, or "" if it runs under the service manager's account.
 func (u Unit) Account() string { return u.property("User") }

@@ -62,14 +62,14 @@ func Within(d time.Duration) time.Duration { return timeoutFactor * Scaled(d) }
 // Scaled adjusts a duration that a test depends on, such as a lease TTL, to this machine's speed.
 func Scaled(d time.Duration) time.Duration { return time.Duration(float64(d) * Slowness()) }
 
-// Until polls a condition. If it does not hold within Limit, the test fails with the message what.
+// Until polls a condition. If it does not hold within Limit, the test fails with the given message.
 func Until(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	UntilWithin(t, Limit, func() string { return what }, is)
 }
 
-// UntilWithin is like [Until], with a custom limit. It calls what only on a timeout, so the message can describe the
-// final state.
+// UntilWithin is like [Until], with a custom limit. It calls the message function only on a timeout, so the message
+// can describe the final state.
 func UntilWithin(t testing.TB, limit time.Duration, what func() string, is func() bool) {
 	t.Helper()
 	end := time.NewTimer(Within(limit))
@@ -87,13 +87,13 @@ func UntilWithin(t testing.TB, limit time.Duration, what func() string, is func(
 }
 
 // Pause returns how long to pause after a failed check, given when the wait and that check began. A costly check, such
-// as a process, is repeated less often in a long wait, so that waiting tests do not starve the others.
+// as one that starts a process, is repeated less often in a long wait, so that waiting tests do not starve the others.
 func Pause(began, checked time.Time) time.Duration {
 	return max(5*time.Millisecond, min(10*time.Since(checked), time.Since(began)/4, time.Second))
 }
 
-// Value receives from c. If nothing arrives within Limit, the test fails with the message what. A closed channel yields
-// the zero value.
+// Value receives from c. If nothing arrives within Limit, the test fails with the given message. A closed channel
+// yields the zero value.
 func Value[T any](t testing.TB, what string, c <-chan T) T {
 	t.Helper()
 	end := time.NewTimer(Within(Limit))

@@ -72,7 +72,8 @@ type effects struct {
 	timer, greet bool
 }
 
-// step is the whole logic of an actor. An item is "start", a message, or the ID of a child that has ended.
+// step updates the actor's state for one item, and returns the side effects to perform. An item is "start", a message,
+// or the ID of a child that has ended.
 func (n *node) step(item string) (e effects) {
 	n.Sum, n.Steps = crc32.Update(n.Sum, crc32.IEEETable, []byte(item)), n.Steps+1
 	switch item {
@@ -207,7 +208,7 @@ func judgeActors(ctx context.Context) error {
 	return nil
 }
 
-// recordedOrder returns the items of each actor, and how many events there are of each type.
+// recordedOrder returns the items that each actor processed, in journal order, and how many events there are of each type.
 func recordedOrder(ctx context.Context, c *entropy.Client, parents map[entropy.JobID]entropy.JobID) (map[entropy.JobID][]string, map[string]int, error) {
 	history, counts := map[entropy.JobID][]string{}, map[string]int{}
 	for filter := (entropy.EventFilter{Limit: entropy.MaxBatch}); ; {

@@ -218,7 +218,7 @@ func rolledBackStartsFirst(t *testing.T) {
 	}
 }
 
-// A primary is damaged while it runs alone. The standby that returns keeps its older, sound copy.
+// A primary is damaged while it runs alone. The standby that returns keeps its older, intact copy.
 func twoFaults(t *testing.T) {
 	p := newPairLab(t, true, "")
 	p.note("early")

@@ -25,7 +25,7 @@ func runExecutor(urls string) {
 	os.Exit(1)
 }
 
-// executor starts an executor that knows the buses of both planes.
+// executor starts an executor that is configured with the bus URLs of both control planes.
 func (p *pairLab) executor() {
 	p.Install("hostcheck", os.Args[0])
 	p.until("cp a/ca.pem . && (umask 077; entropy token create --role executor --name greeter --command greet >executor.token)")

@@ -217,7 +217,7 @@ func noWitness(t *testing.T) {
 	p.until("entropy jobs 2>&1 | grep 'the standby at %s'", addresses["a"])
 	p.up("a")
 	p.paired()
-	p.end(syscall.SIGTERM, "a") // an orderly stop lets the primary go on
+	p.end(syscall.SIGTERM, "a") // after the standby stops gracefully, the primary continues alone
 	p.note("only-on-b")
 	p.kill("b")
 	if out, err := p.hosts["a"].Command("entropy promote --old-is-dead --data a").CombinedOutput(); err != nil || !strings.Contains(string(out), "will be lost") {

@@ -86,7 +86,7 @@ func (p *pairLab) try(format string, args ...any) (string, error) {
 	return p.hosts["w"].Try(format, args...)
 }
 
-// until repeats a script, as a user does during a failover, until it succeeds.
+// until retries a script until it succeeds, as a user would during a failover.
 func (p *pairLab) until(format string, args ...any) string {
 	p.Helper()
 	return p.hosts["w"].Until(format, args...)
@@ -137,7 +137,7 @@ func (p *pairLab) failover(what string, is func(*entropy.FailoverStatus) bool) {
 	})
 }
 
-// paired waits until a failover would work, and returns the hosts by their roles.
+// paired waits until a failover would work, and returns the hosts of the primary and the standby.
 func (p *pairLab) paired() (primary, standby string) {
 	p.Helper()
 	p.failover("a pair that is ready", func(f *entropy.FailoverStatus) bool {
@@ -169,7 +169,7 @@ func (p *pairLab) killPrimary() (primary, standby string) {
 	}
 }
 
-// missing waits until status and doctor name a host as the reason why a failover would not work.
+// missing waits until "entropy status" and "entropy doctor" report the host as the reason why a failover would not work.
 func (p *pairLab) missing(host string) {
 	p.Helper()
 	p.failover("status to name "+host, func(f *entropy.FailoverStatus) bool { return !f.Ready && strings.Contains(f.Problem, host) })
@@ -183,7 +183,7 @@ func (p *pairLab) note(id string) { p.Helper(); p.until("entropy submit --id %s 
 // even after an earlier one succeeded, because a failover can be under way.
 func (p *pairLab) has(ids ...string) {
 	p.Helper()
-	const unreachable = 6 // the exit code
+	const unreachable = 6 // the exit code for an unreachable control plane
 	for _, id := range ids {
 		if out := p.until(`entropy job %s; code=$?; echo "exit code $code"; test $code != %d`, id, unreachable); !strings.HasSuffix(out, "exit code 0\n") {
 			p.Fatalf("the acknowledged job %s is lost: %s", id, out)

@@ -167,7 +167,7 @@ func lateGrant(t *testing.T) {
 	primary, standby := p.killPrimary()
 	p.signal("w1", unix.SIGSTOP)
 	host, pairing := p.hosts[standby].As(0), p.pairing(standby)
-	host.Sh("mount --bind %s/pair.json %[1]s/pair.json", standby) // a mount point cannot be replaced
+	host.Sh("mount --bind %s/pair.json %[1]s/pair.json", standby) // the standby cannot replace its record while that is a mount point
 	p.signal("w1", unix.SIGCONT)
 	await.Until(t, "the grant", func() bool { return p.granted() == pairing })
 	p.kill(standby, "w1")

@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// manualNginx returns the configuration in the manual.
+// manualNginx returns the nginx configuration shown in the manual.
 func manualNginx(t *testing.T) string {
 	page, err := os.ReadFile("../../../docs/operations/proxies.md")
 	must(t, err)
@@ -47,7 +47,7 @@ func behindNginx(t *testing.T, site string) *lab {
 	nginx := testenv.Program(t, "nginx", "/usr/sbin/nginx")
 	l := newLab(t)
 	_, back := l.control("")
-	sample := httptest.NewTLSServer(nil) // for its certificate, which names 127.0.0.1
+	sample := httptest.NewTLSServer(nil) // only its certificate is used, which is valid for 127.0.0.1
 	sample.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(sample.TLS.Certificates[0].PrivateKey)
 	must(t, err)
@@ -72,7 +72,7 @@ func behindNginx(t *testing.T, site string) *lab {
 // bigLines is the number of lines in 2.7 MB of output.
 const bigLines = 400000
 
-// saveCheckpoint runs a job that saves 2 MB, and returns what the worker told it.
+// saveCheckpoint runs a job that saves a 2 MB checkpoint, and returns the status that the worker reported to the job.
 func (l *lab) saveCheckpoint() (status string) {
 	return l.Sh(`entropy run --id saves --checkpoint -- sh -c 'cd $ENTROPY_CHECKPOINT_DIR
 		head -c 2000000 /dev/urandom >state; mv state ready/; until test -s status; do sleep 0.05; done; cat status'`)

@@ -28,7 +28,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 )
 
-// service is an outside service behind a gate.
+// service is an external service behind a gate, a TCP proxy that injects faults.
 type service struct {
 	named    string // the service's name in the status output
 	gate     *gate

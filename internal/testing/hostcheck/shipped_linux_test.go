@@ -45,7 +45,7 @@ func (l *shippedLab) submit(options, script string) string {
 	return l.user("entropy sbatch --parsable -o out --open-mode append " + options + " <<'END'\n#!/bin/bash -e\n" + script + "\nEND")
 }
 
-// finish fetches a job that must succeed, and returns the warnings.
+// finish fetches the files of a job, which must succeed, and returns the warnings printed.
 func (l *shippedLab) finish(job string) string {
 	l.TB.Helper()
 	return l.user("j=" + job + "; entropy wait $j >&2 || { entropy job $j; entropy logs $j; exit 1; }; entropy slurm fetch $j 2>&1 >/dev/null")

@@ -52,7 +52,7 @@ func (l *lab) exhaust(resource string, pids ...int) (undo func()) {
 	return func() { l.Sh("%s true", restore) }
 }
 
-// supervisor returns the worker's supervisor and the jobs' parent process.
+// supervisor returns the PIDs of the worker's supervisor and of the jobs' parent process.
 func (l *lab) supervisor() (pids []int) {
 	for field := range strings.FieldsSeq(l.Sh("p=$(cat worker/*/supervisor.lock); echo $p; pgrep -P $p")) {
 		pid, err := strconv.Atoi(field)

@@ -62,7 +62,7 @@ func storm(t *testing.T) {
 	finish()
 }
 
-// load keeps submitting the pieces in turn. The returned function stops it and checks every acknowledged submission.
+// load keeps submitting the given workloads in turn. The returned function stops it and checks every acknowledged submission.
 func (p *pairLab) load(pieces []stormPiece) (finish func()) {
 	t := p.T
 	var stop atomic.Bool
@@ -97,7 +97,7 @@ func (p *pairLab) load(pieces []stormPiece) (finish func()) {
 	}
 }
 
-// strike applies one fault to a healthy pair, waits until the lab serves again, and repairs it.
+// strike applies one fault to a healthy pair, waits until the lab serves again, and then repairs the fault.
 func (p *pairLab) strike(n int, random *rand.Rand) {
 	primary, standby := p.paired()
 	serves := func() { p.until("entropy submit --id after-fault%d --wait -- true", n) }

@@ -8,8 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// SmallDisk mounts a file system of a size, such as "4m", until the test ends. It makes the
-// test an integration test.
+// SmallDisk mounts a file system of the given size, such as "4m", until the test ends. It makes the test an integration test.
 func SmallDisk(t testing.TB, size string) string {
 	t.Helper()
 	testenv.Root(t, "mount a small file system")

@@ -34,7 +34,7 @@ const shm = "/dev/shm"
 func Run(m *testing.M) int {
 	Main() // this process may be the guard that Run started in its parent
 	hideEngines()
-	if os.Getenv(guardVariable) != "" { // the whole run has a guard
+	if os.Getenv(guardVariable) != "" { // a parent process has already started a guard
 		return m.Run()
 	}
 	dir, err := Guard("et") // a short name, because socket paths are limited to 108 bytes

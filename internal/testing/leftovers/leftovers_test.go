@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// playRun leaves a process in another session, with an environment of its own, and waits to be killed.
+// playRun simulates a test run: it starts a process in a new session with a separate environment, and then waits to be killed.
 func playRun() {
 	dir, err := Guard("et")
 	if err != nil {

@@ -36,7 +36,7 @@ func NewFiles() *Files {
 		parts: map[entropy.JobID]contents{}, logs: map[logKey][]byte{}}
 }
 
-// contentsOf returns the contents under a key, and adds them if they are new.
+// contentsOf returns all[key], first creating an empty entry if there is none.
 func contentsOf[K comparable](all map[K]contents, key K) contents {
 	if all[key] == nil {
 		all[key] = contents{}
@@ -131,7 +131,7 @@ func (f *Files) Stage(_ context.Context, a entropy.AssignmentID, sum string, siz
 	return n, err
 }
 
-// Publish makes blobs of the artifacts that are fully staged.
+// Publish moves the completely staged artifacts into the blob store.
 func (f *Files) Publish(_ context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -50,7 +50,7 @@ func (j *Journal) Tap(f func([]entropy.Change)) {
 	j.taps = append(j.taps, f)
 }
 
-// SaveLiveness replaces the saved liveness.
+// SaveLiveness replaces the saved record of worker liveness.
 func (j *Journal) SaveLiveness(_ context.Context, l actors.Liveness) error {
 	j.Store.SetLiveness(l)
 	return nil

@@ -16,7 +16,7 @@ type Queries struct {
 	Each func(f func(*entropy.Job) error) error
 }
 
-// all returns the jobs that want selects, oldest first.
+// all returns the jobs for which want returns true, oldest first.
 func (q Queries) all(want func(*entropy.Job) bool) (jobs []*entropy.Job, err error) {
 	err = q.Each(func(j *entropy.Job) error {
 		if want(j) {
@@ -81,7 +81,7 @@ func (q Queries) Members(_ context.Context, array entropy.JobID) (entropy.ArrayT
 	return t, err
 }
 
-// Dependents returns the jobs whose specs name a job or an array in After.
+// Dependents returns the jobs that list the given job or array in Spec.After.
 func (q Queries) Dependents(_ context.Context, id entropy.JobID, limit int) (ids []entropy.JobID, err error) {
 	jobs, err := q.all(func(j *entropy.Job) bool {
 		return slices.ContainsFunc(j.Spec.After, func(d entropy.Dependency) bool { return d.Job == id })

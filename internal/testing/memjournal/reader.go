@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 )
 
-// The sizes of a page when the filter sets none.
+// The default page sizes, used when a filter sets no limit.
 const (
 	defaultEventLimit = 1000
 	defaultListLimit  = 100
@@ -25,8 +25,8 @@ type Reader struct {
 	before func() error
 }
 
-// NewReader returns a reader of a store. Before, if not nil, is called once at the start of
-// each query. It may block, and its error fails the query.
+// NewReader returns a reader of a store. The hook before, if not nil, is called once at the start of each query. It
+// may block, and its error fails the query.
 func NewReader(s *Store, before func() error) Reader {
 	r := Reader{Store: s, before: before}
 	r.Each = func(f func(*entropy.Job) error) error { return r.eachIf(anyJob, f) }
@@ -53,7 +53,7 @@ func (r Reader) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "job %s not found", id)
 }
 
-// eachIf calls f for every job that want selects, oldest first, until f returns an error.
+// eachIf calls f for every job for which want returns true, oldest first, until f returns an error.
 func (r Reader) eachIf(want func(*entropy.Job) bool, f func(*entropy.Job) error) error {
 	if err := r.begin(); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (r Reader) eachIf(want func(*entropy.Job) bool, f func(*entropy.Job) error)
 	return nil
 }
 
-// countBy counts the jobs that want selects, by key.
+// countBy counts the jobs for which want returns true, grouped by key.
 func countBy[K comparable, N int | int64](r Reader, want func(*entropy.Job) bool, key func(*entropy.Job) K) (map[K]N, error) {
 	counts := make(map[K]N)
 	return counts, r.eachIf(want, func(j *entropy.Job) error {
@@ -176,7 +176,7 @@ func (r Reader) Actions(_ context.Context, f entropy.ActionFilter) (entropy.Acti
 	return SelectActions(slices.Collect(all[*entropy.Action](r.Store, entropy.KindAction)), f)
 }
 
-// SelectActions returns a page, newest first, of actions that are sorted oldest first.
+// SelectActions returns one page of the actions in list that match f, newest first. The list must be sorted oldest first.
 func SelectActions(list []*entropy.Action, f entropy.ActionFilter) (page entropy.ActionPage, err error) {
 	page.Actions, page.Next, err = newestFirst(list, f.Selects, f.Cursor, f.Limit)
 	return page, err
@@ -270,7 +270,7 @@ func (r Reader) Operation(_ context.Context, principal, id string) (*entropy.Ope
 	return nil, nil
 }
 
-// LoadLiveness returns the saved liveness. It does not call the hook passed to [NewReader].
+// LoadLiveness returns the saved record of worker liveness. It does not call the hook passed to [NewReader].
 func (r Reader) LoadLiveness(context.Context) (actors.Liveness, error) {
 	return r.Store.Liveness(), nil
 }

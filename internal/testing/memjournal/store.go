@@ -37,14 +37,14 @@ type Store struct {
 type head struct {
 	entity  string
 	version uint64
-	state   any    // in a plain store
-	record  []byte // in an encoded store
+	state   any    // set in a store created by New
+	record  []byte // set in a store created by NewEncoded
 	spec    []byte // a job's spec, in an encoded store
 }
 
 type operationKey struct{ principal, id string }
 
-// claim is a worker's newest claim that was granted anything.
+// claim is a worker's most recent request for jobs that received at least one assignment.
 type claim struct {
 	incarnation, seq uint64
 	items            []entropy.Held
@@ -101,9 +101,8 @@ func (s *Store) Check(ch *entropy.Change) error {
 	return nil
 }
 
-// Commit numbers the events of the changes and stores the changes in one step. It
-// returns the events as a reader will see them, and an error if one of them does
-// not survive its encoding.
+// Commit numbers the events of the changes and stores the changes in one step. It returns the events as a reader will
+// see them, and an error if one of them does not round-trip through its encoding.
 func (s *Store) Commit(changes ...entropy.Change) ([]entropy.Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +126,7 @@ func (s *Store) Commit(changes ...entropy.Change) ([]entropy.Event, error) {
 	return slices.Clip(s.log[first:]), nil
 }
 
-// head returns the head of an entity, and adds it if it is new.
+// head returns the entry that holds an entity's newest state, creating it if necessary.
 func (s *Store) head(entity string) *head {
 	h := s.heads[entity]
 	if h == nil {
@@ -263,7 +262,7 @@ func (s *Store) Liveness() actors.Liveness {
 	return s.liveness
 }
 
-// SetLiveness replaces the saved liveness.
+// SetLiveness replaces the saved record of worker liveness.
 func (s *Store) SetLiveness(l actors.Liveness) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -22,7 +22,7 @@ func (r Reader) EachDescendant(_ context.Context, f func(*entropy.Job) error) er
 	return nil
 }
 
-// JobEvents returns the events of a job with the versions from first to last.
+// JobEvents returns the events of a job whose versions are in [first, last].
 func (r Reader) JobEvents(_ context.Context, id entropy.JobID, first, last uint64) (events []entropy.Event, err error) {
 	if err := r.begin(); err != nil {
 		return nil, err

@@ -71,8 +71,8 @@ func OfRelease(commit string) (string, error) {
 	return file, nil
 }
 
-// buildTree builds the program of an archived tree. It passes the compiler no flags,
-// like [Build], so that SQLite and the other dependencies come from Go's cache.
+// buildTree builds the entropy binary from an archive of the source tree. It passes the compiler no flags, like
+// [Build], so that SQLite and the other dependencies come from Go's cache.
 func buildTree(tree []byte, file string) error {
 	dir, err := os.MkdirTemp(filepath.Dir(file), "build-")
 	if err != nil {

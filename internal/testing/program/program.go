@@ -30,7 +30,7 @@ func Entropy(t testing.TB) string {
 	return file
 }
 
-// Path is [Entropy] for a TestMain.
+// Path is like [Entropy], but returns an error, for use in TestMain.
 var Path = sync.OnceValues(func() (string, error) {
 	if file := os.Getenv(Variable); file != "" {
 		return file, nil

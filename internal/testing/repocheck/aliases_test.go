@@ -75,7 +75,7 @@ func (f *facade) addFile(file *ast.File) {
 	}
 }
 
-// comment writes the first sentence of a doc comment, and a link to the whole.
+// comment writes the first sentence of a doc comment, and a link to the full documentation.
 func (f *facade) comment(g *ast.CommentGroup, target string) {
 	f.body.WriteString("\n")
 	if first := new(doc.Package).Synopsis(g.Text()); first != "" {
@@ -99,7 +99,7 @@ func (f *facade) addTypes(pkg string, d *ast.GenDecl) {
 	}
 }
 
-// addValues forwards a block of constants or variables.
+// addValues re-exports a block of constants or variables.
 func (f *facade) addValues(pkg string, d *ast.GenDecl) {
 	var names, lines []string
 	for _, spec := range d.Specs {

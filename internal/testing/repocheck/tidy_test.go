@@ -45,7 +45,7 @@ var owners = map[string][]string{
 	"github.com/expr-lang/expr":           {"actors/analyzer/rule"},
 }
 
-// banned are imports that no folder may have, and why.
+// banned maps the imports that no package may use to the reason.
 var banned = map[string]string{
 	"github.com/asynkron/protoactor-go/remote":      "it is unauthenticated, and workers are not dialable; see docs/development/adr",
 	"github.com/asynkron/protoactor-go/cluster":     "membership is memberlist's, placement the scheduler's; see docs/development/adr",
@@ -145,7 +145,7 @@ func (y *tidy) parse(t *testing.T) {
 	}
 }
 
-// parsed keeps the files for the next test. These tests do not run in parallel.
+// parsed caches the parsed files across tests, which do not run in parallel.
 var parsed tidy
 
 // eachFile calls f for every source, documentation and configuration file, except in bin, testdata and node_modules.
@@ -244,7 +244,7 @@ func (y *tidy) checkImport(s *source, imp *ast.ImportSpec, p string) {
 
 func within(dir, folder string) bool { return dir == folder || strings.HasPrefix(dir, folder+"/") }
 
-// proves that pure files call no clock, no randomness, no input or output.
+// proves that pure files use no clock, no randomness and no I/O.
 func TestPureFiles(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)
@@ -322,8 +322,8 @@ func (y *tidy) checkDoc(d ast.Decl) {
 	}
 }
 
-// exportedReceiver reports whether a function is seen outside: it has no
-// receiver, or one of an exported type.
+// exportedReceiver reports whether a function can be visible outside its package: it has no receiver, or one of an
+// exported type.
 func exportedReceiver(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return true
@@ -377,7 +377,7 @@ func TestOnlyAdmissionCreatesJobs(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)
 	for _, s := range y.sources {
-		if s.test || slices.Contains([]string{"admission", "sim", "study", "healsim", "explore"}, s.file.Name.Name) { // the others are simulators
+		if s.test || slices.Contains([]string{"admission", "sim", "study", "healsim", "explore"}, s.file.Name.Name) { // all but admission are simulators
 			continue
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
@@ -448,7 +448,7 @@ var (
 	registry   = regexp.MustCompile("proxy" + `\.golang\.org|` + "registry" + `\.npmjs\.org|` + "py" + `pi\.org`)
 	british    = regexp.MustCompile(`\b[Cc]anc` + `ell(ed|ing)\b`)
 
-	// A line that matches one of the patterns contains one of these, which are much quicker to search for.
+	// Any line that matches one of the patterns contains one of these fragments, which are much faster to search for.
 	fragments = []string{"TO", "FIX", "XX", "/wo", "/ro", ".org", "ancell"}
 )
 

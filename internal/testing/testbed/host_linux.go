@@ -56,7 +56,7 @@ func (b *Bed) AddHost(name string) *Host {
 	return h
 }
 
-// AddUnpluggedHost is AddHost without a link.
+// AddUnpluggedHost is like AddHost, but does not connect the host to a network.
 func (b *Bed) AddUnpluggedHost(name string) *Host {
 	b.TB.Helper()
 	if b.switches == nil {
@@ -73,7 +73,7 @@ func (b *Bed) AddUnpluggedHost(name string) *Host {
 	return h
 }
 
-// isolate returns root's shell in new namespaces.
+// isolate creates new namespaces and returns a shell that runs as root in them.
 func (b *Bed) isolate(name string) *Shell {
 	b.TB.Helper()
 	holder := exec.Command("/bin/sh", "-ec", setUpHost, b.Dir, name)
@@ -116,7 +116,7 @@ func (h *Host) DisableIPv6() {
 	h.As(0).Sh("test ! -d /proc/sys/net/ipv6 || echo 1 | tee /proc/sys/net/ipv6/conf/*/disable_ipv6")
 }
 
-// Cut pulls the cable of the host's first link.
+// Cut disconnects the host's first network link.
 func (h *Host) Cut() {
 	h.bed.TB.Helper()
 	h.bed.switches.Sh("ip link set p%d-0 down", h.holder)
@@ -156,8 +156,8 @@ func (h *Host) newBootID() {
 		{ umount -l boot_id; mount --bind /dev/shm/boot boot_id; }`)
 }
 
-// killAll kills all processes in the host's UTS namespace except the holder. It stops them all first, so that none
-// reacts to the death of another.
+// killAll kills all processes in the host's UTS namespace except the one that keeps the namespaces alive. It stops
+// them all first, so that none reacts to the death of another.
 func (h *Host) killAll() {
 	own := utsNamespace(h.holder)
 	if own == "" {
@@ -188,7 +188,7 @@ func utsNamespace(pid int) string {
 	return namespace
 }
 
-// Inside calls f in the host's network. A socket that f opens stays there.
+// Inside calls f in the host's network namespace. A socket that f opens stays in that namespace.
 func (h *Host) Inside(f func() error) error {
 	done := make(chan error)
 	go func() {

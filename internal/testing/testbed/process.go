@@ -53,7 +53,7 @@ func (p *Process) Restart() {
 	ended := make(chan struct{})
 	p.cmd, p.ended = cmd, ended
 	go func() {
-		_ = cmd.Wait() // Wait reports the exit code
+		_ = cmd.Wait() // Process.Wait reports the exit code
 		close(ended)
 	}()
 }
@@ -87,8 +87,8 @@ func (p *Process) Stop(s syscall.Signal) int {
 // Kill ends the process with SIGKILL. Its children keep running.
 func (p *Process) Kill() { p.Stop(syscall.SIGKILL) }
 
-// Await waits until the log matches a regular expression, and returns the last group of the
-// match, or else all of it. The test fails if the process ends first.
+// Await waits until the log matches a regular expression, and returns the last capture group, or the whole match if
+// there is no group. The test fails if the process ends first.
 func (p *Process) Await(pattern string) string {
 	p.t.Helper()
 	expression := regexp.MustCompile(pattern)

@@ -97,7 +97,7 @@ func (s *Shell) Control(flags string) *Process {
 	return s.serve("control", flags)
 }
 
-// Up is Control with a worker in the same process.
+// Up is like Control, but also runs a worker in the same process.
 func (s *Shell) Up(flags string) *Process {
 	s.bed.TB.Helper()
 	return s.serve("up", flags).stopInOrder()

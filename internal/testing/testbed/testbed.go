@@ -27,7 +27,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
-// Nobody is an ordinary account, for [Shell.Account].
+// Nobody is the UID of the unprivileged account "nobody", for [Shell.Account].
 const Nobody = 65534
 
 // Bed is the directory, the environment and the hosts of one test.
@@ -38,7 +38,7 @@ type Bed struct {
 	Env    []string   // the environment of all commands; a later entry overrides an earlier one
 
 	switches *Shell // the namespace of the network's bridges; nil without hosts
-	hosts    int    // how many AddHost has numbered
+	hosts    int    // the number of hosts that AddHost has given an address
 }
 
 // New returns a bed with entropy on its PATH.
@@ -48,7 +48,7 @@ func New(t testing.TB) *Bed {
 	check(t, err)
 	b := &Bed{TB: t, Dir: dir, Env: []string{
 		"HOME=" + dir, "TMPDIR=" + dir, "PATH=" + dir + "/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin",
-		"GORACE=atexit_sleep_ms=0 log_path=" + dir + "/race", // a host cannot reach the runner's log
+		"GORACE=atexit_sleep_ms=0 log_path=" + dir + "/race", // a host cannot reach the test runner's race log
 	}}
 	b.Shell = &Shell{bed: b}
 	b.Env = append(b.Env, leftovers.NoEngines...)

@@ -47,8 +47,8 @@ func Integration(t testing.TB) {
 	}
 }
 
-// Missing ends an integration test that lacks something it needs: it skips the test.
-// In make test-integration with the environment variable CI set, it fails the test.
+// Missing skips an integration test that lacks a prerequisite. Under make test-integration with the environment
+// variable CI set, it fails the test instead.
 func Missing(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if Tier() == TierIntegration && os.Getenv("CI") != "" {
@@ -88,8 +88,8 @@ func SkipUnderRace(t testing.TB) {
 	}
 }
 
-// Count returns how many seeds, histories or items a slow test uses: quick in both tiers,
-// and full in make soak and under a plain go test.
+// Count returns how many seeds, histories or items a slow test uses. It returns its first argument in both tiers, and
+// its second in make soak and under a plain go test.
 func Count[N ~int | ~uint64](quick, full N) N {
 	if Tier() != "" {
 		return quick

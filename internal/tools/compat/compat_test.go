@@ -41,7 +41,7 @@ func List(limit int, states ...State) Page[Job] { return Page[Job]{} }
 func Max[T ~int | ~string](a, b T) T { return a }
 `
 
-// facade forwards the declarations after their move to the package jobs.
+// facade re-exports the declarations after their move to the package jobs.
 const facade = `package m
 import "example.com/m/jobs"
 type (

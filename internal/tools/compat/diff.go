@@ -21,7 +21,7 @@ type differ struct {
 	breaks     []string
 }
 
-// diff returns the sorted breaks between two versions.
+// diff returns the breaking changes between two versions, sorted.
 func diff(before, after *tree) ([]string, error) {
 	d := &differ{before: before, successors: map[*types.Named]*types.Named{}}
 	names, err := d.pairNames(after)
@@ -31,7 +31,7 @@ func diff(before, after *tree) ([]string, error) {
 	for _, n := range names {
 		d.compareObjects(n.a, n.b)
 	}
-	// Comparing members can pair further types: unexported or internal ones that they expose.
+	// d.paired grows during the loop, because members can expose further unexported or internal types.
 	for i := 0; i < len(d.paired); i++ {
 		d.compareDefined(d.paired[i], d.successors[d.paired[i]])
 	}
@@ -187,7 +187,7 @@ func (d *differ) compareMethods(name string, a, b *types.Named) {
 	}
 }
 
-// compareInterfaces reports what breaks the implementations of an interface.
+// compareInterfaces reports the changes that break existing implementations of an interface.
 func (d *differ) compareInterfaces(name string, a, b *types.Interface) {
 	old := types.NewMethodSet(a)
 	for m := range b.Methods() {

@@ -61,12 +61,12 @@ func (d *differ) matchNamed(a, b *types.Named) bool {
 	if pkg := a.Obj().Pkg(); pkg == nil || !d.before.owns(pkg.Path()) {
 		return a.Obj() == b.Obj() // both versions share their dependencies
 	}
-	// A type that programs cannot name is replaced by the first type found in its place.
+	// For a type that other modules cannot refer to by name, the successor is the first type found in its place.
 	d.pair(a, b)
 	return types.Identical(d.successors[a], b)
 }
 
-// pair makes b the successor of a, unless a has one.
+// pair records b as the successor of type a, unless a successor is already recorded.
 func (d *differ) pair(a, b *types.Named) {
 	if a.TypeParams().Len() > 0 {
 		b = b.Origin()

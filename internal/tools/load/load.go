@@ -31,8 +31,8 @@ func Submit(ctx context.Context, s entropy.Service, n int, spec entropy.JobSpec)
 	return last, nil
 }
 
-// Flow submits n jobs while keeping at most underWay in flight, to measure a steady flow instead of a backlog. It waits
-// on the last job of each batch, which costs the control plane less than polling its status.
+// Flow submits n jobs while keeping at most underWay jobs unfinished, to measure a steady flow instead of a backlog.
+// It waits on the last job of each batch, which costs the control plane less than polling its status.
 func Flow(ctx context.Context, s entropy.Service, n, underWay int, spec entropy.JobSpec) error {
 	size := min(entropy.MaxBatch, underWay/4)
 	var lasts []entropy.JobID

@@ -29,7 +29,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	ctx, orphaned := context.WithCancelCause(ctx)
-	go func() { // a parent that is killed sends no signal
+	go func() { // watch the parent process, which sends no signal if it is killed
 		for parent := os.Getppid(); os.Getppid() == parent; time.Sleep(time.Second) {
 		}
 		orphaned(errors.New("the program that started the tests is gone"))

@@ -32,8 +32,8 @@ var mixed = []string{
 // fabric runs the real servers under the detector in any case.
 var endToEnd = []string{"./internal/testing/hostcheck", "./cluster/dashboard", "./cmd/entropy", "./journeys", "./examples/...", "./clients/..."}
 
-// waiting are the packages that wait more than they compute. They start first, and the
-// others use the processors meanwhile.
+// waiting lists the packages whose tests mostly wait rather than compute. They start first, and the others use the
+// processors meanwhile.
 var waiting = []string{module + "/fabric", module + "/journeys", module + "/cmd/entropy", module + "/cluster/executor"}
 
 // batch is one go test command. The batches of a tier run at the same time.
@@ -65,7 +65,7 @@ func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
 	})
 	at, plainAt := 4, 2
-	if race { // the detector makes the waiting tests busy, and more of them would starve each other
+	if race { // the race detector makes even the waiting tests CPU-bound, so more at once would starve each other
 		at, plainAt = 3, 1
 		plain = slices.DeleteFunc(plain, func(p string) bool { return !contains(p, "*_test.go", tierCall) })
 	}

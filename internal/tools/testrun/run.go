@@ -49,7 +49,7 @@ func (r runner) run(ctx context.Context, batches []batch) error {
 
 // command returns the go test command of a batch, in a process group that ends with ctx.
 func (r runner) command(ctx context.Context, b batch) *exec.Cmd {
-	// make lint runs go vet. Symbols and debug information take half the time of a link.
+	// Skip vet, which make lint runs, and omit symbols and debug information, which take half the link time.
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-ldflags=-s -w", "-parallel=4",
 		"-p=" + strconv.Itoa(b.at), "-timeout=" + r.timeout.String()}
 	env := slices.Concat(os.Environ(), r.env, b.env)

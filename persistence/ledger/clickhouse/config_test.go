@@ -142,7 +142,7 @@ func TestNativeGreets(t *testing.T) {
 				first <- b[0]
 			}
 		}()
-		scheme, want := "clickhouse://", byte(0) // the packet Hello
+		scheme, want := "clickhouse://", byte(0) // the Hello packet
 		if secure {
 			scheme, want = "clickhouses://", byte(0x16) // a TLS handshake
 		}

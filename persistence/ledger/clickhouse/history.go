@@ -83,12 +83,12 @@ func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.En
 	}); err != nil {
 		return nil, err
 	}
-	// Until the mirror detects a restore, it still uses the ID under which the lost rows were sent.
+	// Until the mirror detects that the embedded ledger was restored, it still uses the ID under which the lost rows were sent.
 	now, err := m.source.Mirror(ctx, MirrorName)
 	if err != nil {
 		return nil, err
 	}
-	if now.ID == state.ID { // it may have sent more during the query
+	if now.ID == state.ID { // the mirror may have sent more rows during the query
 		state = now
 	}
 	all := s.Entries()

@@ -20,7 +20,7 @@ import (
 
 var smallHistory = recall.Limits{Events: 400, Least: 8, Most: 100, PerKind: 20, Series: 100, Findings: 5}
 
-// mixedEvents returns rare and busy series of every sort, and the IDs that their history has.
+// mixedEvents returns events for rare and busy series of every kind, and the IDs of the events that the history should keep.
 func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 	t.Helper()
 	add := func(kept bool, origin, typ, entity, correlation, attrs string) {

@@ -64,7 +64,7 @@ func body(r *ledger.Row, e entropy.Event) string {
 		return string(r.Event)
 	}
 	e.Attrs = attrs
-	text, _ := json.Marshal(&e) // it was decoded from JSON
+	text, _ := json.Marshal(&e) // cannot fail: the event was decoded from JSON
 	return string(text)
 }
 

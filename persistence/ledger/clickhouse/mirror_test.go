@@ -296,8 +296,7 @@ func TestReplaced(t *testing.T) {
 	same(t, c2, lost)
 }
 
-// sameEvents compares the events of two ledgers, by their IDs, and how many there are
-// of each step.
+// sameEvents compares the events of two ledgers, by their IDs and by the count of each step.
 func sameEvents(t *testing.T, got, want ledger.Analytics) {
 	t.Helper()
 	ids := func(l ledger.Analytics) map[string]int {

@@ -24,7 +24,7 @@ const nativeConfig = `<yandex><logger><level>warning</level><console>1</console>
 const nativeUsers = `<yandex><profiles><default/></profiles><quotas><default/></quotas><users><writer><password>s3cret</password>
 <networks><ip>127.0.0.1</ip></networks><profile>default</profile><quota>default</quota></writer></users></yandex>`
 
-// native starts Debian's ClickHouse, which is old, for a test.
+// native starts the old ClickHouse server that Debian packages, and returns its address.
 func native(t *testing.T) (addr string) {
 	t.Helper()
 	bin := testenv.Program(t, "clickhouse-server")

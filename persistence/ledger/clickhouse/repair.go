@@ -69,7 +69,7 @@ func (m *Mirror) repair(ctx context.Context, conn driver.Conn) error {
 		}); err != nil {
 		return err
 	}
-	if base == 0 || len(counts) == 0 { // otherwise earlier ledgers sent the rows before the first
+	if base == 0 || len(counts) == 0 { // otherwise earlier ledgers have sent the rows before this ledger's first
 		first = 0
 	}
 	resent := 0
@@ -114,7 +114,7 @@ func (m *Mirror) resend(ctx context.Context, conn driver.Conn, after, through ui
 	if all, err = m.dropDuplicates(ctx, conn, rows, all); err != nil || len(all) == 0 {
 		return 0, err
 	}
-	// ClickHouse may remember the token of a batch that it lost, so each repair has its own.
+	// ClickHouse may remember the deduplication token of a lost batch, so each repair uses new tokens.
 	token := fmt.Sprintf("%s:%s:%d-%d", m.state.ID, m.repairID, after+1, through)
 	return len(all), insert(ctx, conn, m.ledger.sql("INSERT INTO {db}.event ("+columns+")"), token, all)
 }
@@ -126,7 +126,7 @@ func (m *Mirror) watch(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			_, _ = m.attempt(ctx) // Stats has the error
+			_, _ = m.attempt(ctx) // Stats reports the error
 		case <-ctx.Done():
 			return
 		}

@@ -43,7 +43,7 @@ func (l *Ledger) openReplicas(ctx context.Context, o *ch.Options) (driver.Conn, 
 	if len(there) == 0 {
 		return nil, errors.Join(errs...)
 	}
-	slices.SortStableFunc(there, func(a, b *replica) int { return cmp.Compare(b.engine, a.engine) }) // those with tables first
+	slices.SortStableFunc(there, func(a, b *replica) int { return cmp.Compare(b.engine, a.engine) }) // replicas that already have tables come first
 	all := *o
 	all.Addr = nil
 	for i, r := range there {

@@ -148,7 +148,7 @@ func ofActions(f entropy.ActionStatsFilter) *ledger.Where {
 	return w
 }
 
-// triggered selects the time of the last deviation with the action's correlation ID, at or before its request.
+// triggered is a SQL subquery for the time of the last deviation with the action's correlation ID, at or before its request.
 const triggered = "(SELECT max(d.ts) FROM deviation d WHERE d.correlation = action.correlation AND d.correlation <> '' AND d.ts <= action.requested)"
 
 // ActionStates implements [ledger.Analytics].

@@ -33,7 +33,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// old makes a ledger of format 1, as release 0.1 did, that holds observations.
+// old creates a ledger in format 1, as written by release 0.1, and fills it with obs.
 func old(t *testing.T, path string, obs []entropy.Observation) {
 	t.Helper()
 	db, err := sql.Open("sqlite3", path)

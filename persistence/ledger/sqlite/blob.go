@@ -5,7 +5,8 @@ import (
 	"errors"
 )
 
-// Pack heads and tallies are encoded as sequences of varints and length-prefixed strings.
+// Event metadata in packs ("heads") and pending step counts ("tallies") are encoded as sequences of varints and
+// length-prefixed strings.
 
 var errBlob = errors.New("a pack of events, a tally or the history cannot be read")
 
@@ -35,7 +36,7 @@ func (d *decoder) number() int64 {
 	return v
 }
 
-// length reads a number that cannot exceed the bytes that are left.
+// length reads a length prefix, which must not exceed the number of bytes remaining.
 func (d *decoder) length() int {
 	n := d.number()
 	if n < 0 || n > int64(len(d.blob)-d.at) {

@@ -23,7 +23,8 @@ type caseStep struct {
 	changed bool
 }
 
-// countEvents counts new events by their marks and sets each event's prev. The caller must store the returned tally.
+// countEvents adds new events to the statistics, given their [ledger.Mark] values, and sets each event's previous
+// step. The caller must store the returned tally.
 func countEvents(ctx context.Context, tx *sql.Tx, events []stored, marks []ledger.Mark) (tally, error) {
 	c := &counter{tx: tx, cases: make(map[string]*caseStep, len(events)/4), steps: tally{}}
 	if err := c.loadCases(ctx, marks); err != nil {
@@ -42,7 +43,8 @@ func (c *counter) exec(ctx context.Context, query string, args ...any) error {
 	return err
 }
 
-// loadCases loads the latest step of each case that the marks continue or that an action request correlates with.
+// loadCases loads the latest stored step of each case (sequence of related events) that one of the marks belongs to,
+// or that an action request is correlated with.
 func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
 	var sought []any
 	need := func(id string, begins bool) {
@@ -68,7 +70,7 @@ func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
 	})
 }
 
-// add counts an event and sets its prev, unless the event is older than the latest step of its case.
+// add counts an event and sets e.prev to the preceding step, unless the event is older than the latest step of its case.
 func (c *counter) add(ctx context.Context, m *ledger.Mark, e *stored) error {
 	if m.Trigger != "" {
 		if err := c.exec(ctx, addTrigger, m.Trigger, e.ts); err != nil {
@@ -156,7 +158,7 @@ func (c *counter) keepCases(ctx context.Context) error {
 // recountStep is how many events are counted at a time by recount.
 const recountStep = 10_000
 
-// recount counts all events of a file of format 1, in order.
+// recount computes the statistics for a ledger in format 1, by counting all its events in order.
 func recount(ctx context.Context, tx *sql.Tx) error {
 	for after := int64(0); ; {
 		last, err := recountSome(ctx, tx, after)
@@ -183,7 +185,7 @@ func recountSome(ctx context.Context, tx *sql.Tx, after int64) (last int64, err 
 	if err != nil {
 		return after, err
 	}
-	ctx = context.WithoutCancel(ctx) // as in execMany
+	ctx = context.WithoutCancel(ctx) // avoids a goroutine per statement; see execMany
 	steps, err := countEvents(ctx, tx, events, marks)
 	if err == nil {
 		err = steps.addToTables(ctx, tx)

@@ -24,7 +24,7 @@ func (l *Ledger) History(ctx context.Context) ([]recall.Entry, error) {
 	defer l.summing.Unlock()
 	all, through, changed, err := l.summary(ctx, time.Time{})
 	if err == nil && changed {
-		_ = l.keepHistory(ctx, all, through) // the rows are still there for the next call
+		_ = l.keepHistory(ctx, all, through) // on failure, the next call recomputes the history from the rows
 	}
 	return all, err
 }
@@ -51,7 +51,7 @@ func (l *Ledger) summarize(ctx context.Context, least uint64, before time.Time) 
 	return l.keepHistory(ctx, all, through)
 }
 
-// summary adds the newer rows to the stored history, and reports whether that changed it.
+// summary returns the stored history updated with any newer ledger rows, and reports whether it differs from the stored one.
 func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.Entry, through uint64, changed bool, err error) {
 	all, through, err = readHistory(ctx, l.r)
 	damaged := errors.Is(err, errBlob)

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// recordRuns records an event of each ID.
+// recordRuns records one event for each of the given IDs.
 func recordRuns(t *testing.T, l *sqlite.Ledger, received time.Time, ids ...string) {
 	t.Helper()
 	for _, id := range ids {

@@ -16,25 +16,27 @@ import (
 // startup and after a failed transaction.
 type ids struct {
 	waiting map[string]struct{}
-	through int64    // the row of the newest ID
+	through int64    // the ledger row of the most recently added ID
 	sweep   []string // the sorted IDs that the current sweep has yet to move; a subset of waiting
 	swept   int64    // the row up to which the index is complete after that sweep
 	filter  *filter  // a Bloom filter of the index
 	large   bool     // the index is too large for a filter
-	version int64    // SQLite's data_version at the load, plus 1
+	version int64    // SQLite's data_version when the IDs were loaded, plus 1; 0 if not loaded
 }
 
 const (
-	// mostWaiting is the number of waiting IDs that starts a sweep. They take about 9 MiB.
+	// mostWaiting is the number of IDs held in memory at which a sweep starts moving them to the index. That many take
+	// about 9 MiB.
 	mostWaiting = 100_000
-	// sweepPace is how many IDs a commit moves for each one that it adds.
+	// sweepPace is how many IDs a commit moves to the index for each new ID that it adds.
 	sweepPace = 4
 )
 
 // indexedRow selects the row up to which the index has every ID. It is always the last row of a pack.
 const indexedRow = "(SELECT seq FROM cursor WHERE source = 'indexed')"
 
-// load reads the waiting IDs, unless they are already loaded and no other connection has written since.
+// load reads the IDs that are not yet indexed into memory, unless they are already loaded and no other connection has
+// written since.
 func (x *ids) load(ctx context.Context, tx *sql.Tx) error {
 	var version int64
 	if err := tx.QueryRowContext(ctx, "PRAGMA data_version").Scan(&version); err != nil || x.version == version+1 {
@@ -53,7 +55,7 @@ func (x *ids) load(ctx context.Context, tx *sql.Tx) error {
 	return err
 }
 
-// add notes the ID of the newest event.
+// add records in memory the ID of a new event, which is stored at the given row.
 func (x *ids) add(id string, row int64) {
 	if x.waiting == nil {
 		x.waiting = map[string]struct{}{}
@@ -62,7 +64,7 @@ func (x *ids) add(id string, row int64) {
 }
 
 // seek looks up IDs in the index. The returned function reports whether one of them is indexed or waiting, and is
-// valid until the next call of move. seek modifies sought.
+// valid until the next call of move. seek modifies the slice that it is given.
 func (x *ids) seek(ctx context.Context, tx *sql.Tx, sought ...string) (has func(id string) bool, err error) {
 	if err := x.load(ctx, tx); err != nil {
 		return nil, err
@@ -125,7 +127,7 @@ func (x *ids) move(ctx context.Context, tx *sql.Tx, n int) error {
 		return nil
 	}
 	if x.sweep = nil; len(x.waiting) == 0 {
-		x.waiting = nil // a map never shrinks
+		x.waiting = nil // drop the map, because an emptied map keeps its memory
 	}
 	_, err := tx.ExecContext(ctx, "UPDATE cursor SET seq = ? WHERE source = 'indexed'", x.swept)
 	return err

@@ -58,7 +58,7 @@ func (l *Ledger) withWriter(f func(*sql.DB) error) error {
 // and the IDs of the dead letters.
 func (l *Ledger) Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error) {
 	err = l.write(ctx, func(tx *sql.Tx) error {
-		if ids, err = storeDeadLetters(ctx, tx, at, dead); err != nil { // first, since it may refuse the call
+		if ids, err = storeDeadLetters(ctx, tx, at, dead); err != nil { // do this first, since too many dead letters fail the call
 			return err
 		}
 		known, err = l.insert(ctx, tx, at, obs)
@@ -173,8 +173,9 @@ func (l *Ledger) admit(ctx context.Context, tx *sql.Tx, obs []entropy.Observatio
 	return known, nil
 }
 
-// formerly reports whether an earlier release already imported o under the ID o.Formerly. taken is true if an event
-// with that ID exists. An old event matches only one observation; others with the same old ID count as new.
+// formerly reports whether an earlier release already imported o under the ID o.Formerly. The argument taken is true
+// if an event with that ID exists. An old event matches only one observation; others with the same old ID count as
+// new.
 func (l *Ledger) formerly(ctx context.Context, tx *sql.Tx, o *entropy.Observation, taken bool) (known bool, err error) {
 	if taken {
 		r, err := tx.ExecContext(ctx, "INSERT INTO formerly (old, id) VALUES (?, ?) ON CONFLICT DO NOTHING", o.Formerly, o.Event.ID)

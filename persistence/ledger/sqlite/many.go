@@ -14,9 +14,9 @@ const (
 	tuplesSought  = 256
 )
 
-// statements yields query with its "VALUES ..." filled with tuples of width arguments, until all
-// args are used. The numbers of tuples are powers of four, so that the driver's cache holds
-// every statement.
+// statements splits a multi-row query into statements and yields each with its share of args. The "..." in "VALUES
+// ..." is replaced by tuples with the given number of placeholders. Tuple counts are powers of four, so that all
+// variants fit in the driver's statement cache.
 func statements(query string, width, most int, args []any) iter.Seq2[string, []any] {
 	return func(yield func(string, []any) bool) {
 		tuple := ",(" + strings.Repeat(",?", width)[1:] + ")"

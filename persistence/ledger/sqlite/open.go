@@ -130,7 +130,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 		return nil, err
 	}
 	_ = sqlite3.MakeShrinkable(ctx, l.w) // on failure, Prune tries again
-	// Each commit empties the cache of every reader, so a large one would only cost time.
+	// Each commit empties the cache of every reader, so a large cache would only cost time.
 	if l.r, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"ro"}, "_query_only": {"1"}, "_cache_size": {"-256"}})); err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func dsn(path string, q url.Values) string {
 	return u.String()
 }
 
-// migrate asserts the settings that matter and brings the schema up to date.
+// migrate verifies the SQLite settings that the ledger depends on, and brings the schema up to date.
 func (l *Ledger) migrate(ctx context.Context) error {
 	var sync, app, have int
 	for name, to := range map[string]*int{"synchronous": &sync, "application_id": &app, "user_version": &have} {

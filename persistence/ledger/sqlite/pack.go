@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// stored is an event in a pack. Its fields other than body form its head.
+// stored is an event as stored in a pack, a database row that holds many events. All fields except body form the
+// event's "head".
 type stored struct {
 	row          int64
 	ts, received int64 // microseconds since 1970
@@ -58,8 +59,8 @@ func unpack(all []stored, heads, bodies []byte) ([]stored, error) {
 	}
 }
 
-// eachPack runs a query that selects heads and bodies, and calls do with each pack's events until do returns false.
-// The slice and the bodies are valid only during the call.
+// eachPack runs a query that selects heads and bodies, and passes each pack's events to a callback until that returns
+// false. The slice and the bodies are valid only during the call.
 func eachPack(ctx context.Context, q querier, query string, args []any, do func([]stored) bool) error {
 	var events []stored
 	return eachRow(ctx, q, query, args, func(rows *sql.Rows) (err error) {
@@ -123,7 +124,7 @@ func names(pack []stored) (all []string) {
 	return slices.Compact(all)
 }
 
-// appendMentions appends a pack's rows for the mention table.
+// appendMentions appends a pack's rows for the mention table, which indexes packs by entity and event type.
 func appendMentions(tuples []any, pack []stored) []any {
 	var row any = pack[len(pack)-1].row
 	for _, name := range names(pack) {

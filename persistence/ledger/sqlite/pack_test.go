@@ -79,7 +79,8 @@ func TestIDsAreKnown(t *testing.T) {
 	}
 }
 
-// proves E-6: counts are the same in tallies, in the tables, and spread over both.
+// proves E-6: queries return the same counts whether those are stored in pending tallies, in the count tables, or
+// partly in each.
 func TestTallies(t *testing.T) {
 	t.Parallel()
 	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))

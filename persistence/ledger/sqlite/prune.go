@@ -105,7 +105,7 @@ type removal struct {
 	rest                 []stored // that pack's surviving events, which are rewritten
 }
 
-// add adds the first n events of the next pack.
+// add marks the first n events of a pack for deletion.
 func (r *removal) add(pack []stored, n int) {
 	if n == 0 {
 		return
@@ -126,7 +126,7 @@ func (r *removal) add(pack []stored, n int) {
 	}
 }
 
-// apply removes the events, and the cases that end with them.
+// apply deletes the collected events, and the cases whose last event is among them.
 func (r *removal) apply(ctx context.Context, tx *sql.Tx) error {
 	for _, d := range []struct {
 		from   string

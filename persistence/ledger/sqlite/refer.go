@@ -70,7 +70,7 @@ func (l *Ledger) Refer(ctx context.Context, f Facts) error {
 		if err := errors.Join(rows.Err(), rows.Close()); err != nil || len(stale) == 0 {
 			return err
 		}
-		// Followers have passed these rows, and would skip new events that took their numbers.
+		// Reserve the dropped row numbers: followers have already passed them, and would skip new events that reused them.
 		if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO cursor (source, epoch, seq) VALUES ('numbered', 0, "+nextRow+" - 1)"); err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events
 	return errors.Join(refer(len(events)), count.addToTables(ctx, tx))
 }
 
-// nextRow is the number that the next row gets.
+// nextRow is a SQL expression for the next row number to assign.
 const nextRow = `(SELECT max((SELECT coalesce(max(row), 0) FROM pack), (SELECT coalesce(max(row), 0) FROM referred),
 	(SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'numbered')) + 1)`
 
@@ -168,7 +168,7 @@ func (s *steps) before(ctx context.Context, f Facts, e *entropy.Event) (string, 
 	return prev, nil
 }
 
-// span returns the first span that a condition selects, nil when there is none.
+// span returns the first span that matches a SQL condition, or nil if there is none.
 func (l *Ledger) span(ctx context.Context, where string, arg int64) (*span, error) {
 	var s span
 	var at int64
@@ -226,7 +226,7 @@ func (l *Ledger) eachFact(ctx context.Context, f *entropy.LedgerFilter, through 
 			}
 			row := s.row - int64(s.seq-e.Seq)
 			switch {
-			case row <= s.before(): // this one is in a pack
+			case row <= s.before(): // this event is stored in a pack, not as a reference
 				continue
 			case row > through:
 				return nil

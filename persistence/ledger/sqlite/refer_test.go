@@ -44,7 +44,7 @@ func (f *facts) Events(_ context.Context, q entropy.EventFilter) (page entropy.E
 	return page, nil
 }
 
-// happen adds the next event of an entity.
+// happen appends an event of the given type for an entity to the fake journal.
 func (f *facts) happen(entity, typ string) {
 	e := entropy.Event{ID: fmt.Sprint("e", f.epoch, "-", len(f.events)), Seq: uint64(len(f.events)) + 1, EntityID: entity, Type: typ, Version: 1, Schema: 1,
 		TS: at.Add(time.Duration(len(f.events)) * time.Minute), Source: entropy.Source{System: "entropy"}, Attrs: json.RawMessage(`{"state":"x"}`), CorrelationID: "c" + entity}
@@ -210,7 +210,7 @@ func TestReferringAfterCopying(t *testing.T) {
 	}
 }
 
-// A restored journal took the place of the one that the ledger refers to.
+// The ledger keeps working after the journal that it refers to is replaced by a restored copy.
 func TestReferringToAnotherHistory(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ledger.db")

@@ -63,7 +63,7 @@ func (t tally) keep(ctx context.Context, tx *sql.Tx) error {
 	return foldTallies(ctx, tx)
 }
 
-// foldTallies moves the stored tallies to the tables.
+// foldTallies merges the stored tallies into the latency and transition tables, and deletes them.
 func foldTallies(ctx context.Context, tx *sql.Tx) error {
 	t, err := readTallies(ctx, tx)
 	if err != nil || len(t) == 0 {

@@ -31,7 +31,7 @@ func rowChecksum(body []byte, ts, received int64, origin string) int64 {
 	return int64(crc32.Update(crc32.Checksum(body, castagnoli), castagnoli, append(rest, origin...)))
 }
 
-// The first formats that have checksums, packs, and a history.
+// The first format versions that have checksums, packs and a history, respectively.
 const (
 	checksumsFrom = 5
 	packsFrom     = 6

@@ -25,9 +25,9 @@ type Watcher struct {
 
 const events = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO | unix.IN_ATTRIB | unix.IN_ONLYDIR
 
-// New watches root and its subdirectories, except the paths for which skip is true. It follows
-// the symbolic links that exist at that time, and adds every file to found. Files directly in root
-// count as changed when a writer closes them, and not with each write: the databases there are written all the time.
+// New watches root and its subdirectories, except the paths for which skip is true. It follows the symbolic links that
+// exist at that time, and adds every file to the set found. Files directly in root count as changed when a writer
+// closes them, and not with each write: the databases there are written all the time.
 func New(root string, skip func(rel string) bool, found map[string]bool) (*Watcher, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
@@ -75,9 +75,9 @@ func (w *Watcher) leadsToDirectory(rel string) bool {
 	return err == nil && info.IsDir()
 }
 
-// Changed adds to found the files that were created, written or removed since the last call.
-// A directory that was moved away is added with a trailing slash. After an error the Watcher
-// has missed changes, and the caller must replace it.
+// Changed adds to the given set the files that were created, written or removed since the last call. A directory that
+// was moved away is added with a trailing slash. After an error the Watcher has missed changes, and the caller must
+// replace it.
 func (w *Watcher) Changed(found map[string]bool) error {
 	for {
 		n, err := unix.Read(w.fd, w.buf)
@@ -95,7 +95,7 @@ func (w *Watcher) Changed(found map[string]bool) error {
 			}
 			b = b[unix.SizeofInotifyEvent+size:]
 		}
-		if n < len(w.buf)/2 { // the queue was empty; later events are not the caller's concern
+		if n < len(w.buf)/2 { // the queue is drained; later changes belong to the next call
 			return nil
 		}
 	}

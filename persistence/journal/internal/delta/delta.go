@@ -1,4 +1,4 @@
-// Package delta writes a JSON text as its differences from a similar one, the base.
+// Package delta encodes a JSON text as its differences from a similar one, the base.
 //
 // A delta is the text with each long part that the base also has replaced by "\x01OFFSET,LENGTH;".
 // Valid JSON never contains that control character. The format is stored, and must not change.
@@ -11,22 +11,22 @@ import (
 
 const (
 	copyMark = "\x01"
-	block    = 16 // the shortest part that is replaced
+	block    = 16 // the minimum length of a replaced part, in bytes
 )
 
-// Encoder makes deltas against one base. It is safe for concurrent use.
+// Encoder encodes texts as deltas against a fixed base text. It is safe for concurrent use.
 type Encoder struct {
 	base   string
 	blocks map[string]int // the offsets of the aligned blocks that occur only once
 }
 
-// NewEncoder indexes a base.
+// NewEncoder returns an Encoder for the given base text. It indexes the text so that matching parts can be found quickly.
 func NewEncoder(base string) *Encoder {
 	e := &Encoder{base: base, blocks: make(map[string]int, len(base)/block)}
 	for at := len(base)/block*block - block; at >= 0; at -= block {
 		e.blocks[base[at:at+block]] = at
 	}
-	for at := 0; at+block <= len(base); at++ { // a repeated block would lead to short matches in the wrong place
+	for at := 0; at+block <= len(base); at++ { // drop blocks that repeat, because they would give short matches in the wrong place
 		if first, found := e.blocks[base[at:at+block]]; found && first != at {
 			delete(e.blocks, base[at:at+block])
 		}
@@ -34,7 +34,7 @@ func NewEncoder(base string) *Encoder {
 	return e
 }
 
-// Append appends the delta of a JSON text to out.
+// Append encodes a JSON text as a delta against the encoder's base, and appends the delta to out.
 func (e *Encoder) Append(out, text []byte) []byte {
 	for i := 0; i+block <= len(text); {
 		at, found := e.blocks[string(text[i:i+block])]
@@ -65,7 +65,8 @@ func commonPrefix(a []byte, b string) (n int) {
 	return n
 }
 
-// Apply returns the text of a delta. It reports false if the delta is malformed or exceeds the base.
+// Apply reconstructs the original text from a base and a delta. It returns false if the delta is malformed or refers
+// to bytes outside the base.
 func Apply(base, delta string) (text string, ok bool) {
 	parts := make([]string, 0, 16)
 	for {

@@ -94,7 +94,7 @@ var build = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), program.Fd()), nil // a child may overwrite its own copy before exec
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), program.Fd()), nil // use this process's descriptor: a child may overwrite its copy before exec
 })
 
 // program is the server binary, kept open for the life of this process.
