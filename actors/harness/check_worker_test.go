@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
 func (w *world) host(id entropy.WorkerID) *host {
@@ -282,6 +283,9 @@ func (k *checker) due(j *invariant.Job) time.Duration {
 	case entropy.Assigned:
 		at += j.Spec.AckTimeoutOrDefault()
 	case entropy.Pending:
+		if len(j.Fold.FailedOn()) > 0 {
+			at += planner.RetryWait // a retry may leave a slot free while it waits for another worker
+		}
 		if !k.room(j) {
 			at = k.w.now()
 			notes.moved = max(notes.moved, at) // its wait begins when there is room
