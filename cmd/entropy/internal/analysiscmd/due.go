@@ -16,9 +16,9 @@ const dueLong = `List when each daily or weekly event is due next, and the statu
 MET, LATE, MISSING, or EXPECTED while the window is open. Only events that belong to no
 case are considered.
 
-The due time is the median wall-clock time of the runs on that weekday. The window spans
-their 10th to 90th percentile, and at least 15 minutes. A weekday with fewer than 20 runs
-uses the times of all days.
+The due time is the median wall-clock time of the runs on that weekday. The window starts
+then. It is as long as the span from their 10th to 90th percentile, and at least 15 minutes.
+A weekday with fewer than 20 runs uses the times of all days.
 
 The control plane learns the times in its --analyzer-zone; --zone sets the zone for
 display. With --events they are learned from a file instead, which has one JSON event

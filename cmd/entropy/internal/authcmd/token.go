@@ -40,8 +40,8 @@ permissions are listed in docs/actions/nats.md. For a person, use entropy user a
 A producer can also request actions over HTTP, and follow the ones it requested. It may
 request the commands given with --command, or all with '*'. Without --command it may
 request every command except submit_job, restart_job, retry_step, cancel_job,
-drain_worker, evacuate_worker, resume_worker, quarantine_worker and the programs
-that the control plane runs itself.`
+drain_worker, evacuate_worker, resume_worker, quarantine_worker, the remedies, notify_job,
+notify_alarm and the programs that the control plane runs itself.`
 
 func tokenCreateCommand(a *cli.App) *cobra.Command {
 	var spec entropy.TokenSpec
