@@ -99,12 +99,12 @@ const (
 	KindToken  = core.KindToken
 )
 
-// Entity returns the entity id of an entity: "<kind>:<id>".
+// Entity returns the entity ID "<kind>:<id>".
 //
 // See [core.Entity].
 func Entity(kind, id string) string { return core.Entity(kind, id) }
 
-// SplitEntity returns the kind and the id of an entity id.
+// SplitEntity splits an entity ID of the form "<kind>:<id>" into its two parts.
 //
 // See [core.SplitEntity].
 func SplitEntity(entity string) (kind, id string) { return core.SplitEntity(entity) }
@@ -129,7 +129,7 @@ func NextGeneration(epoch uint64) uint64 { return core.NextGeneration(epoch) }
 // See [core.ParsePosition].
 func ParsePosition(s string) (Position, error) { return core.ParsePosition(s) }
 
-// Change is what one entity contributes to an append: its new events and its state after them, from which the journal writes projections in the same transaction.
+// Change is one entity's part of a journal append: its new events and its resulting state.
 //
 // See [core.Change].
 type Change = core.Change
@@ -244,7 +244,7 @@ func DurationBucket(d time.Duration) int { return core.DurationBucket(d) }
 // See [core.FindingPrefix].
 const FindingPrefix = core.FindingPrefix
 
-// Operation makes a mutating call idempotent: the same ID by the same principal is carried out once.
+// Operation makes a mutating call idempotent: calls from one principal with the same ID take effect only once.
 //
 // See [core.Operation].
 type Operation = core.Operation
@@ -259,7 +259,7 @@ const MaxBatch = core.MaxBatch
 // See [core.Role].
 type Role = core.Role
 
-// The roles.
+// The roles that a credential can have.
 //
 // See [core.RoleAdmin].
 const (
@@ -517,12 +517,12 @@ type Registered = jobs.Registered
 // See [jobs.HeldVerdict].
 type HeldVerdict = jobs.HeldVerdict
 
-// ClaimRequest asks for work.
+// ClaimRequest is a worker's request for new assignments.
 //
 // See [jobs.ClaimRequest].
 type ClaimRequest = jobs.ClaimRequest
 
-// ClaimReply is a set of assignments.
+// ClaimReply is the response to a ClaimRequest.
 //
 // See [jobs.ClaimReply].
 type ClaimReply = jobs.ClaimReply
@@ -532,7 +532,7 @@ type ClaimReply = jobs.ClaimReply
 // See [jobs.Assignment].
 type Assignment = jobs.Assignment
 
-// AckRequest accepts assignments.
+// AckRequest is the request with which a worker acknowledges (ACKs) assignments that it will run.
 //
 // See [jobs.AckRequest].
 type AckRequest = jobs.AckRequest
@@ -562,7 +562,7 @@ type CompleteRequest = jobs.CompleteRequest
 // See [jobs.Completion].
 type Completion = jobs.Completion
 
-// Attachment is the whole output and the artifacts of a completion.
+// Attachment holds a job's complete output and artifacts, sent inline with its Completion.
 //
 // See [jobs.Attachment].
 type Attachment = jobs.Attachment
@@ -572,7 +572,7 @@ type Attachment = jobs.Attachment
 // See [jobs.Outcome].
 type Outcome = jobs.Outcome
 
-// The outcomes.
+// The outcomes of an assignment.
 //
 // See [jobs.OutcomeSucceeded].
 const (
@@ -617,7 +617,7 @@ type ArtifactUpload = jobs.ArtifactUpload
 // See [jobs.LogUpload].
 type LogUpload = jobs.LogUpload
 
-// LeaveRequest announces a planned stop.
+// LeaveRequest announces that a worker's agent is shutting down.
 //
 // See [jobs.LeaveRequest].
 type LeaveRequest = jobs.LeaveRequest
@@ -637,7 +637,7 @@ type ClockReading = jobs.ClockReading
 // See [jobs.HeartbeatReply].
 type HeartbeatReply = jobs.HeartbeatReply
 
-// DirectivesRequest waits for directives to change.
+// DirectivesRequest is a worker's long poll for a change in its Directives.
 //
 // See [jobs.DirectivesRequest].
 type DirectivesRequest = jobs.DirectivesRequest
@@ -697,7 +697,7 @@ type DirectoryAccess = jobs.DirectoryAccess
 // See [jobs.Verb].
 type Verb = jobs.Verb
 
-// The verbs.
+// The operations that a BulkRequest can apply.
 //
 // See [jobs.VerbCancel].
 const (
@@ -874,7 +874,7 @@ const MaxDevices = jobs.MaxDevices
 // See [jobs.MaxEvacuation].
 const MaxEvacuation = jobs.MaxEvacuation
 
-// EvacuationOrder is an operator's evacuation, as the worker receives it.
+// EvacuationOrder is an operator's request to evacuate a worker, in the form that is sent to the worker.
 //
 // See [jobs.EvacuationOrder].
 type EvacuationOrder = jobs.EvacuationOrder
@@ -1138,7 +1138,7 @@ type JobAttrs = jobs.JobAttrs
 // See [jobs.Cause].
 type Cause = jobs.Cause
 
-// The causes.
+// The reasons why a lease can end without a completion.
 //
 // See [jobs.CauseLeaseExpired].
 const (
@@ -1159,7 +1159,7 @@ const (
 	CauseRequeue      = jobs.CauseRequeue
 )
 
-// LocalPath reports whether p is a clean relative slash-separated path that stays below where it starts.
+// LocalPath reports whether p is a clean, relative, slash-separated path that does not escape its base directory.
 //
 // See [jobs.LocalPath].
 func LocalPath(p string) bool { return jobs.LocalPath(p) }
@@ -1319,12 +1319,12 @@ type ChildClaim = jobs.ChildClaim
 // See [jobs.ReceiveTimeout].
 type ReceiveTimeout = jobs.ReceiveTimeout
 
-// ClaimChildren records claims before their children are created.
+// ClaimChildren records which child jobs belong to an actor's requests, before those jobs are created.
 //
 // See [jobs.ClaimChildren].
 type ClaimChildren = jobs.ClaimChildren
 
-// SaveState stores an actor's state and its position in one event.
+// SaveState stores an actor's state and its position in the mailbox, both in one event.
 //
 // See [jobs.SaveState].
 type SaveState = jobs.SaveState
@@ -1452,7 +1452,7 @@ type Preempt = jobs.Preempt
 // See [jobs.Grant].
 type Grant = jobs.Grant
 
-// Limits of the remedies for one job.
+// Limits on the automatic remedies applied to one job.
 //
 // See [jobs.MaxFailureRefunds].
 const (
@@ -1665,7 +1665,7 @@ type MailReply = jobs.MailReply
 // See [jobs.MailDone].
 type MailDone = jobs.MailDone
 
-// SignalRequest asks for a signal to a running command.
+// SignalRequest is a request to send a signal to a running command.
 //
 // See [jobs.SignalRequest].
 type SignalRequest = jobs.SignalRequest
@@ -1765,7 +1765,7 @@ const (
 // See [jobs.LabelTrees].
 const LabelTrees = jobs.LabelTrees
 
-// JobResults are the artifacts of the jobs that an assignment takes as inputs.
+// JobResults lists the artifacts of other jobs that an assignment receives as inputs.
 //
 // See [jobs.JobResults].
 type JobResults = jobs.JobResults
@@ -1908,7 +1908,7 @@ type GPUSample = jobs.GPUSample
 // See [jobs.Activity].
 type Activity = jobs.Activity
 
-// JobNotice is an observation for a job's owner.
+// JobNotice tells a job's owner about a possible problem, such as an idle GPU.
 //
 // See [jobs.JobNotice].
 type JobNotice = jobs.JobNotice
@@ -1918,7 +1918,7 @@ type JobNotice = jobs.JobNotice
 // See [jobs.SampleSeries].
 type SampleSeries = jobs.SampleSeries
 
-// SamplePoint is the use of all members of a job at one time.
+// SamplePoint is the resource use of all members of a job at one time.
 //
 // See [jobs.SamplePoint].
 type SamplePoint = jobs.SamplePoint
@@ -2025,7 +2025,7 @@ type TunnelOrders = jobs.TunnelOrders
 // See [jobs.TunnelOrder].
 type TunnelOrder = jobs.TunnelOrder
 
-// Usage is what the operating system counted for an attempt's processes.
+// Usage is the resource use that the operating system measured for an attempt's processes.
 //
 // See [jobs.Usage].
 type Usage = jobs.Usage
@@ -2040,7 +2040,7 @@ type Worker = jobs.Worker
 // See [jobs.MaxPastNonces].
 const MaxPastNonces = jobs.MaxPastNonces
 
-// ProbationJobs is how many jobs must end well, one at a time, before a worker that was quarantined is trusted again.
+// ProbationJobs is how many jobs must succeed, one at a time, before a worker that was quarantined is trusted again.
 //
 // See [jobs.ProbationJobs].
 const ProbationJobs = jobs.ProbationJobs
@@ -2438,7 +2438,7 @@ const ActionStartWithin = actions.ActionStartWithin
 // See [actions.ActionSchema].
 const ActionSchema = actions.ActionSchema
 
-// The action event types that executors do not report.
+// The action event types that the control plane produces itself, without an executor's report.
 //
 // See [actions.ActionRequestedType].
 const (
@@ -2567,7 +2567,7 @@ const (
 // See [actions.Unprocessable].
 const Unprocessable = actions.Unprocessable
 
-// NewDeadLetter returns the dead letter of a message that came in on a subject and could not be processed.
+// NewDeadLetter returns a dead letter for a message that arrived on a NATS subject and could not be processed.
 //
 // See [actions.NewDeadLetter].
 func NewDeadLetter(subject string, raw []byte, why error) *DeadLetter {
@@ -2664,7 +2664,7 @@ const (
 // See [auth.WorkerURI].
 func WorkerURI(clusterID string, id WorkerID) string { return auth.WorkerURI(clusterID, id) }
 
-// TokenURI is WorkerURI for the holder of a token.
+// TokenURI returns the URI that identifies a token's holder in a client certificate; see WorkerURI.
 //
 // See [auth.TokenURI].
 func TokenURI(clusterID, token string) string { return auth.TokenURI(clusterID, token) }
@@ -3755,7 +3755,7 @@ type MuteService = analysis.MuteService
 // See [service.AsWorker].
 func AsWorker(w WorkerService, who Principal) WorkerService { return service.AsWorker(w, who) }
 
-// Attention lists the problems that need a person.
+// Attention lists the problems that need a person's attention.
 //
 // See [service.Attention].
 type Attention = service.Attention
@@ -3781,7 +3781,7 @@ const (
 	ConcernAnomaly     = service.ConcernAnomaly
 )
 
-// Concern is one problem that needs a person.
+// Concern is one problem that needs a person's attention.
 //
 // See [service.Concern].
 type Concern = service.Concern
@@ -3811,12 +3811,12 @@ type FailureCause = service.FailureCause
 // See [service.DiskService].
 type DiskService = service.DiskService
 
-// DiskUsage is what a tenant stores, in bytes.
+// DiskUsage is the disk space that a tenant uses, in bytes.
 //
 // See [service.DiskUsage].
 type DiskUsage = service.DiskUsage
 
-// JobDiskUsage is what one job or array stores, including files that it shares with others.
+// JobDiskUsage is the disk space that one job or array uses, including files that it shares with others.
 //
 // See [service.JobDiskUsage].
 type JobDiskUsage = service.JobDiskUsage

@@ -166,7 +166,7 @@ func (a *Actor) execute(c *es.Context, op *entropy.OperationRecord,
 func (a *Actor) commit(events []entropy.Event, op *entropy.OperationRecord, now time.Time, again bool) error {
 	next, err := a.action.Next(events)
 	if err != nil {
-		panic(err) // decided events must always apply
+		panic(err) // the state machine produced these events, so rejecting them is a bug
 	}
 	ch := entropy.Change{Entity: entropy.Entity(entropy.KindAction, string(a.id)), Events: events, State: next, Operation: op}
 	if a.action != nil {

@@ -129,8 +129,10 @@ type Deviation struct {
 	JSD       float64
 	Why       []string
 	Cases     []string // examples
-	// Repeats depends on the channel. For a late or missing event, it counts the earlier ones since the last on-time
-	// event. For a whole case it counts retracted reports, and for an episode, escalations.
+	// Repeats counts earlier reports of the same deviation:
+	//   - for a late or missing event, those since the event was last on time;
+	//   - for an unusual case, those that were later withdrawn;
+	//   - for a lasting deviation, the times that it was reported again because it got worse.
 	Repeats int
 
 	Expected *baseline.Expectation // set for late and missing events

@@ -73,8 +73,8 @@ func (e *entry) step(now, outage time.Time) *step {
 	s := &step{schedule: e.Schedule}
 	if e.Overlap == entropy.OverlapSkip && cmp.Or(e.CatchUp, entropy.CatchUpNone) != entropy.CatchUpNone &&
 		!outage.After(now) && !e.table.Next(e.Mark).After(outage) {
-		// Missed firings run one at a time. Firings that become due meanwhile do not replace them, and are later
-		// skipped as overlaps, so that the schedule always catches up.
+		// Run the firings that were missed during the outage one at a time. Ignore later firings until then, so that
+		// the backlog cannot grow; they are skipped afterwards as overlaps.
 		s.catchingUp, now = true, outage
 	}
 	var fire []time.Time

@@ -6,7 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
-// proves INV-1 to INV-14 and LIV-1 to LIV-4 for workers that claim ahead
+// proves INV-1 to INV-14 and LIV-1 to LIV-4: safety and liveness hold for workers that claim jobs before a slot is free
 func TestHistoriesAhead(t *testing.T) {
 	measured(t)
 	n := max(histories(40, 400), 4)

@@ -23,8 +23,10 @@ type ActionService interface {
 	WaitAction(ctx context.Context, id ActionID, max time.Duration) (ActionInfo, error)
 	// ExplainAction reports why an action is in its current state and how to unblock it, or returns CodeNotFound.
 	ExplainAction(ctx context.Context, id ActionID) (ActionExplanation, error)
-	// SetAction approves, rejects or cancels an action. An accepted action becomes canceled when its executor confirms
-	// or times out. SetAction is idempotent. It returns CodeInvalid, CodeNotFound, CodeConflict if the action has ended
+	// SetAction approves, rejects or cancels an action. If an executor has already accepted the action, a cancellation
+	// takes effect when the executor confirms it or times out.
+	//
+	// SetAction is idempotent. It returns CodeInvalid, CodeNotFound, CodeConflict if the action has ended
 	// or is not awaiting approval, and CodeForbidden if the requester tries to approve it.
 	SetAction(ctx context.Context, id ActionID, verb ActionVerb, op core.Operation) (ActionInfo, error)
 

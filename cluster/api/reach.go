@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// searchWindow is how long after a search for the control plane (see reachReports) a worker's first heartbeats from
-	// the same host count as evidence that this worker made the search.
+	// searchWindow is how long a host's search for the control plane is remembered (see reachReports). If a worker's
+	// first heartbeats come from that host within this time, the worker is assumed to have made the search.
 	searchWindow = time.Minute
 	// maxSearches bounds the hosts whose searches are remembered.
 	maxSearches = 1 << 14

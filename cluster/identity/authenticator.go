@@ -41,7 +41,7 @@ type Authenticator struct {
 	codes      codes
 	unknown    unknownWorkers
 
-	run       string    // identifies this process in request signatures; see [entropy.Run]
+	run       string    // a public key that identifies this process in request signatures; see [entropy.Run]
 	began     time.Time // start time of this run
 	replays   replayCache
 	runSecret *ecdh.PrivateKey // the field run holds the matching public key; see [entropy.RunKey]

@@ -128,7 +128,7 @@ func (w *scrubbing) survey(ctx context.Context) error {
 			}
 			return err
 		})
-		if len(files) > 0 && err == nil { // in an unlocked scrub, the backup may just have been pruned
+		if len(files) > 0 && err == nil { // check that the backup still exists: a concurrent prune may have deleted its files
 			_, err = w.check.from.get(ctx, name)
 		}
 		switch {

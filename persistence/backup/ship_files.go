@@ -203,7 +203,7 @@ func (s *Ship) sendFile(ctx context.Context, rel string, info fs.FileInfo, writt
 			return err
 		}
 		if whole, err := s.sendPiece(f, &r, databasePiece); err != nil || !whole {
-			return err // the file was truncated, and is sent on its next change
+			return err // nil if the file was truncated; it is then sent on its next change
 		}
 	}
 	s.have[rel] = now

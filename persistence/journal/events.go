@@ -127,7 +127,7 @@ func (r *Reader) entityEvents(ctx context.Context, f *entropy.EventFilter, kept 
 	return nil
 }
 
-// typeCondition selects a type, or all that begin with a prefix that ends in ".".
+// typeCondition returns the SQL condition for an event type. If typ ends in ".", it is matched as a prefix.
 func typeCondition(typ string, args []driver.Value) (string, []driver.Value) {
 	if prefix, ok := strings.CutSuffix(typ, "."); ok {
 		return " AND v.type > ? AND v.type < ?", append(args, typ, prefix+"/") // "/" follows "."

@@ -24,7 +24,7 @@ const (
 	maxAsideBytes = 256 << 20
 )
 
-// directory computes the initial contents of a batch job's copied working directory.
+// A directory collects the files that a batch job starts with when it runs in a copy of the submitter's directory.
 type directory struct {
 	*Service
 	job     *entropy.Job

@@ -106,8 +106,8 @@ func (e *Engine) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	return e.healer.WithExpected(ctx, j, true), err
 }
 
-// Listed adds the estimated times to the n-th job of a list. It blocks to load earlier runs only for the first
-// few jobs.
+// Listed adds the estimated duration and end to the n-th job of a list. For the first few jobs, it waits for their
+// earlier runs to be loaded; the others get an estimate only if those runs are in memory.
 func (e *Engine) Listed(ctx context.Context, j *entropy.Job, n int) *entropy.Job {
 	return e.healer.WithExpected(ctx, j, n < 10)
 }

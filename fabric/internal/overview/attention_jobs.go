@@ -49,22 +49,22 @@ func (s *survey) stuck(ctx context.Context) error {
 	return err
 }
 
-// never reports the queued jobs that no worker can run.
-func (s *survey) never(ctx context.Context) error {
+// unrunnable reports the queued jobs that no worker can run.
+func (s *survey) unrunnable(ctx context.Context) error {
 	all, err := s.conf.Waiting(ctx)
 	all = slices.DeleteFunc(all, func(w entropy.Waiting) bool { return !w.Never || w.Job == "" })
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	if s.tenant != "" {
-		return s.neverOfTenant(ctx, all)
+		return s.unrunnableOfTenant(ctx, all)
 	}
-	return s.listNever(ctx, all)
+	return s.listUnrunnable(ctx, all)
 }
 
-// neverOfTenant finds one tenant's jobs that can never run. It explains one job from each group of similar jobs,
+// unrunnableOfTenant finds one tenant's jobs that can never run. It explains one job from each group of similar jobs,
 // because the scheduler's summary mixes tenants.
-func (s *survey) neverOfTenant(ctx context.Context, summary []entropy.Waiting) error {
+func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiting) error {
 	groups, err := s.conf.Journal.QueuedAlike(ctx, s.tenant, maxExplained+1)
 	if err != nil {
 		return err
@@ -92,14 +92,14 @@ func (s *survey) neverOfTenant(ctx context.Context, summary []entropy.Waiting) e
 			found = append(found, w)
 		}
 	}
-	if err := s.listNever(ctx, found); err != nil || len(groups) <= maxExplained {
+	if err := s.listUnrunnable(ctx, found); err != nil || len(groups) <= maxExplained {
 		return err
 	}
 	return entropy.Errorf(entropy.CodeUnavailable, "they have more than %d different sets of requirements, and only the oldest were examined", maxExplained)
 }
 
-// listNever adds a concern for each reason why jobs can never run, if the caller may see the reason's example job.
-func (s *survey) listNever(ctx context.Context, reasons []entropy.Waiting) error {
+// listUnrunnable adds a concern for each reason why jobs can never run, if the caller may see the reason's example job.
+func (s *survey) listUnrunnable(ctx context.Context, reasons []entropy.Waiting) error {
 	listed := 0
 	for _, w := range reasons {
 		j, err := s.conf.Service.Job(ctx, w.Job)

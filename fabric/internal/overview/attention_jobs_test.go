@@ -74,7 +74,7 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	check := func(cut bool, want ...string) {
 		t.Helper()
 		s := &survey{Overview: o, tenant: "ann"}
-		err := s.never(t.Context())
+		err := s.unrunnable(t.Context())
 		var got []string
 		for _, c := range s.Concerns {
 			got = append(got, c.Title)

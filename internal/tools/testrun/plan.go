@@ -21,7 +21,7 @@ var sequential = []string{
 	"./cmd/entropysim/...", "./deploy/...", "./internal/tools/compat/...", "./internal/testing/repocheck/...",
 }
 
-// mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.
+// mixed lists the packages of the list above that have a few concurrent tests. They run both with and without the race detector.
 var mixed = []string{
 	module + "/api/core", module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live",
 	module + "/actors/action", module + "/actors/worker/checkpoint",

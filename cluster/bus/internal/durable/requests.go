@@ -8,9 +8,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Clients' requests pass through the keeper, so that a change is saved before it is confirmed,
-// and a recreated consumer shows its original deliver policy. Each method returns the server's
-// reply, which may be a refusal.
+// Clients' requests pass through the keeper, so that a change is saved before it is confirmed. The keeper recreates
+// lost consumers at their saved position, which changes their deliver policy; replies show the policy that the client
+// asked for. Each method returns the server's reply, which may be a refusal.
 
 const requestTimeout = 5 * time.Second
 
