@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 const (
 	// RetryWait is how long a retry waits for a worker that it has not failed on.
 	RetryWait = 30 * time.Second
-	// LongestWait is the longest that a job waits for a preferred worker that is busy with jobs of the same name or array.
+	// LongestWait is the longest that a job waits for a preferred worker that is busy.
 	LongestWait = 6 * time.Hour
 )
 
@@ -79,8 +80,14 @@ func (n *node) holds(g *group) bool {
 	return false
 }
 
+// needsSecondWorker reports whether a stateful actor has one attempt left, and has failed on only one worker. Another
+// failure would reject a message or end the actor, although that worker may be at fault.
+func needsSecondWorker(j *entropy.Job) bool {
+	return j.ActorRecord().Stateful && j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts) && len(j.FailedOn()) == 1
+}
+
 // prefersOther reports whether a retry still waits for a worker that it has not failed on. It waits longer if this
-// worker fails everything while another one runs jobs of the same name or array.
+// worker fails everything while another one runs jobs of the same name or array, or if needsSecondWorker holds.
 func (p *Planner) prefersOther(n *node, e entry) bool {
 	g := e.group
 	if !slices.Contains(g.failedOn, n.worker.ID) {
@@ -92,11 +99,12 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	}
 	b := n.suspicion(g)
 	suspect := b != nil && !n.bypasses(b, g) && e.work != "" && waited < LongestWait.Seconds()
-	if waited >= RetryWait.Seconds() && !suspect {
+	waits := waited < RetryWait.Seconds() || g.patient && waited < LongestWait.Seconds()
+	if !waits && !suspect {
 		return false
 	}
 	return slices.ContainsFunc(p.nodes, func(o *node) bool {
-		return o.eligible(g) && !slices.Contains(g.failedOn, o.worker.ID) && (waited < RetryWait.Seconds() || o.running(g.tenant, e.work, 0, time.Time{}) > 0)
+		return o.eligible(g) && !slices.Contains(g.failedOn, o.worker.ID) && (waits || o.running(g.tenant, e.work, 0, time.Time{}) > 0)
 	})
 }
 
@@ -165,6 +173,10 @@ func (x *explainer) withheld(n *node) bool {
 		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s",
 			w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
 	default:
+		if x.g.patient {
+			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f hours for a slot on another worker", w.ID, LongestWait.Hours())
+			break
+		}
 		x.add(code, "", "it failed on worker %s and waits a limited time for another worker", w.ID)
 	}
 	return true

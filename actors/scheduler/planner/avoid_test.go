@@ -24,7 +24,7 @@ func newYard(t *testing.T, workers ...entropy.WorkerID) *yard {
 	y := &yard{T: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), jobs: map[entropy.JobID]*entropy.Job{}}
 	y.Planner = planner.New(new(entropy.Policy), y.now)
 	for _, w := range workers {
-		y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 1})
+		y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}})
 	}
 	return y
 }
@@ -105,6 +105,30 @@ func TestARetryPrefersAnotherWorkerForABoundedTime(t *testing.T) {
 	y.submit(1, entropy.JobSpec{})
 	y.fail(y.claim("a"))
 	y.gets("a", true, "as the only worker")
+}
+
+func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
+	for name, c := range map[string]struct {
+		second entropy.WorkerID // where the second attempt fails
+		waited time.Duration
+		runs   bool
+	}{
+		"one worker": {"a", time.Hour, false}, "at the limit": {"a", planner.LongestWait, true}, "two workers": {"b", planner.RetryWait, true},
+	} {
+		y := newYard(t, "a", "b", "busy")
+		y.submit(1, entropy.JobSpec{})
+		y.claim("busy")
+		y.submit(1, entropy.JobSpec{Actor: true})
+		id := y.claim("a")
+		y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+		y.fail(id)
+		y.now = y.now.Add(planner.RetryWait)
+		y.gets(c.second, true, name+", the second attempt")
+		y.fail(id)
+		y.now = y.now.Add(c.waited)
+		y.gets("a", c.runs, name)
+		y.gets("b", !c.runs, name)
+	}
 }
 
 func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {

@@ -28,6 +28,7 @@ type group struct {
 	gpus     entropy.Amount // the most GPUs that a job holds under any alternative, at its minimum size
 	excluded []entropy.WorkerID
 	failedOn []entropy.WorkerID // its jobs prefer other workers
+	patient  bool               // see needsSecondWorker
 	work     string             // the result of workOf for the most recently added job
 	jobs     jobHeap
 	searched time.Time // no new search for a worker to reserve starts before this time
@@ -66,7 +67,7 @@ type groupName struct {
 	preemptible, newFileRules     bool
 	fragile                       bool      // its jobs allow no retry
 	earmarked                     bool      // see earmark.go
-	retry                         string    // for retries: the workers that they failed on, and their work key, which determines the wait
+	retry                         string    // for retries: the workers that they failed on, and what determines their wait for another
 	class                         brake.Key // see brakes.go
 }
 
@@ -84,7 +85,7 @@ func nameOf(j *entropy.Job) groupName {
 	s := &j.Spec
 	retry := ""
 	if failedOn := j.FailedOn(); len(failedOn) > 0 {
-		retry = fmt.Sprintf("%q%s", failedOn, workOf(s))
+		retry = fmt.Sprintf("%q%s\x00%t", failedOn, workOf(s), needsSecondWorker(j))
 	}
 	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
 		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules, s.Nodes == nil && !s.AllowsRetry(), false, retry, brake.Key{}}
@@ -123,7 +124,7 @@ func (p *Planner) group(j *entropy.Job) *group {
 	spec := j.Spec.Demand()
 	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()),
 		spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
-	g.spec.Queue, g.jobs.index, g.failedOn = j.QueueName(), &p.queued, j.FailedOn()
+	g.spec.Queue, g.jobs.index, g.failedOn, g.patient = j.QueueName(), &p.queued, j.FailedOn(), needsSecondWorker(j)
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)
 		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu)
