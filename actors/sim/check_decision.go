@@ -25,7 +25,8 @@ func (k *checker) decided(j *entropy.Job, cmd entropy.JobCommand, d *entropy.Dec
 		k.woken(m, j, d)
 	}
 	first, last := &d.Events[0], &d.Events[len(d.Events)-1]
-	if l := j.Lease; l != nil && l.AssignmentID != first.Attrs.AssignmentID && (first.Type == entropy.JobReattached || first.Attrs.Late) {
+	if l := j.Lease; l != nil && l.AssignmentID != first.Attrs.AssignmentID &&
+		(first.Type == entropy.JobReattached || first.Attrs.Late && first.Type != entropy.JobEvidence) {
 		k.w.tally[SuccessorRevoked]++
 	}
 	if at := last.Attrs.RetryAt; at != nil {
@@ -48,7 +49,7 @@ func (k *checker) completed(j *entropy.Job, m *entropy.Complete, d *entropy.Deci
 		t[StaleRefused]++
 	case e.Type == entropy.JobLateFailure || e.Type == entropy.JobFailed && e.Attrs.Late:
 		t[LateFailure]++
-	case e.Attrs.Late:
+	case e.Attrs.Late && e.Type != entropy.JobEvidence:
 		t[LateAccepted]++
 	case e.Type == entropy.JobPreempted:
 		t[PreemptedGone]++

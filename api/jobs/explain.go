@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -96,6 +97,9 @@ func (j *Job) Explain(now time.Time) Explanation {
 		fix := j.retryCommand()
 		if j.Reason == ReasonDependency { // a retry would fail at once, so suggest the command that finds the first failed job
 			fix = "entropy explain " + string(j.ID)
+		}
+		if t := j.attempt(j.LastAcked); t != nil && slices.Contains(t.Notes, lateSuccessNote) { // a retry would repeat finished work
+			fix = "entropy job " + string(j.ID)
 		}
 		add(HurdleFailed, fix, "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
 	case Canceled:

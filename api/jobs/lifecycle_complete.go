@@ -234,33 +234,3 @@ func (c *Complete) fleet() fleetView { return fleetView{c.Eligible, c.NobodyLeft
 func orReason(r, d Reason) Reason {
 	return cmp.Or(r, d)
 }
-
-// evidence records a completion and its verdict without applying it. If the worker had lost contact, the reported usage
-// is also recorded on the attempt, which may have kept running for a long time.
-func (c *Complete) evidence(j *Job, answer Verdict, now time.Time) Decision {
-	a := c.attrs()
-	a.Answer = answer
-	if t, _ := j.assigned(c.AssignmentID); t != nil && c.Usage != nil {
-		if a.SilentSince = t.SilentSince; len(t.Members) > 0 {
-			a.SilentSince = t.Members[t.Member(c.AssignmentID)].SilentSince
-		}
-	}
-	d := one(JobEvidence, now, a)
-	d.Verdict = answer
-	d.Message = "the result was superseded by a later decision about the job; it is kept for reference"
-	return d
-}
-
-// MayAccept returns nil while a completion of the assignment could still be
-// accepted, so that its artifacts and logs are worth storing. Else it returns
-// why not: CodeSuperseded, CodeForbidden or CodeNotFound.
-func (j *Job) MayAccept(id core.AssignmentID, w core.WorkerID) error {
-	t, err := j.ownedAttempt(id, w)
-	if err != nil {
-		return err
-	}
-	if j.Holds(id) || j.canReturn(t) && j.Spec.Disconnect.LateResult != LateDiscard {
-		return nil
-	}
-	return core.Errorf(core.CodeSuperseded, "assignment %s of job %s can no longer be accepted", id, j.ID)
-}

@@ -254,11 +254,13 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 	return d, nil
 }
 
-// canReturn reports whether a lost attempt may still reattach or deliver a result: it is the last ACKed attempt, it has
-// no verdict, and the job has not ended. A preempted attempt whose lease ended before its worker confirmed the stop
-// is treated as lost.
-func (j *Job) canReturn(t *Attempt) bool {
-	return !j.State.Terminal() && t.AssignmentID == j.LastAcked && len(t.Members) == 0 && (t.End == EndLost || t.End == EndPreempted) && t.Answer == ""
+// canReturn reports whether a lost attempt may still reattach or deliver a result.
+func (j *Job) canReturn(t *Attempt) bool { return !j.State.Terminal() && j.unreported(t) }
+
+// unreported reports whether t is the last ACKed attempt, was lost, and has no verdict. A preempted attempt whose lease
+// ended before its worker confirmed the stop is treated as lost.
+func (j *Job) unreported(t *Attempt) bool {
+	return t.AssignmentID == j.LastAcked && len(t.Members) == 0 && (t.End == EndLost || t.End == EndPreempted) && t.Answer == ""
 }
 
 // stopReason returns why the running assignment should be stopped, or "".

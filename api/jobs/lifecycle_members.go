@@ -262,23 +262,6 @@ func (j *Job) applyMemberEnded(e *JobEvent) {
 	}
 }
 
-// applyAnswer records the verdict on a completion that was not applied. It records the usage only if SilentSince is
-// set. Events from before release 0.4.0 lack that field, so replaying them still reproduces their stored records.
-func (j *Job) applyAnswer(a *JobAttrs) {
-	t, _ := j.assigned(a.AssignmentID)
-	if t == nil {
-		return
-	}
-	answer, usage := &t.Answer, &t.Usage
-	if len(t.Members) > 0 {
-		m := t.changeMember(t.Member(a.AssignmentID))
-		answer, usage = &m.Answer, &m.Usage
-	}
-	if *answer = a.Answer; a.SilentSince != nil {
-		*usage = a.Usage
-	}
-}
-
 // placeMembers records the members' locations.
 func (t *Attempt) placeMembers(places []MemberPlace) {
 	if len(places) == 0 {

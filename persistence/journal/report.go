@@ -129,7 +129,7 @@ func (f *JobFinding) count(typ string, late bool) {
 	case entropy.JobFailed, entropy.JobCanceled:
 		f.Terminal++
 	}
-	if late {
+	if late && typ != entropy.JobEvidence {
 		f.Late++
 	}
 }

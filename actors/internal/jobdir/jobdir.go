@@ -100,8 +100,7 @@ func Await(ctx context.Context, q es.Question) (*job.Outcome, error) {
 	return v.(*job.Outcome), nil
 }
 
-// MayAccept returns nil while a completion of the assignment by the calling
-// worker could still be accepted.
+// MayAccept calls [entropy.Job.MayAccept] for the calling worker.
 func (dir *Directory) MayAccept(ctx context.Context, id entropy.JobID, a entropy.AssignmentID) error {
 	if err := entropy.ValidateID("job id", string(id)); err != nil {
 		return err

@@ -110,6 +110,33 @@ func TestShippedJobOutlastsItsHosts(t *testing.T) {
 	l.expect("cat work; grep -c 'without saving its files; the job continues with the files of its checkpoint' out", "stopped saved mark 1")
 }
 
+// A worker shuts down while it is disconnected, and returns after its leases have ended. The evacuated job continues
+// with its files, and the files of the job that has failed in the meantime can be fetched.
+func TestShippedFilesArriveLate(t *testing.T) {
+	t.Parallel()
+	l := newShippedLab(t, testbed.Nobody)
+	evacuated := l.submit("-w n1", `#ENTROPY --reassign-after 1h
+		echo run >>work; [ "$SLURM_RESTART_COUNT" ] || { echo began n1; exec sleep 600; }`)
+	once := l.submit("-w n1 --no-requeue", "echo began n1; until [ -e /tmp/end ]; do sleep 0.1; done; echo 42 >result")
+	l.awaitLine(evacuated, "began")
+	l.awaitLine(once, "began")
+	n1 := l.hosts["n1"]
+	n1.Cut()
+	n1.Sh("touch /tmp/end")
+	n1.Until("test $(entropy worker before-shutdown --data n1 --within 8s 2>/dev/null | grep -c 'on disk') = 2")
+	n1.Reboot()
+	l.user("! entropy wait " + once)
+	l.head.Until("entropy job %s | grep '^State *lost'", evacuated)
+	n1.Heal()
+	n1.Worker("n1", "--slots 2 --resource cpu=4 --limits off")
+	l.finish(evacuated)
+	l.expect("cat work", "run run")
+	if said := l.head.Until("entropy explain %s | grep -z 'reported a success'", once); strings.Contains(said, "entropy retry") {
+		t.Errorf("explain advises a second run: %s", said)
+	}
+	l.expect("rm out; entropy slurm fetch "+once+" >&2; cat result", "42")
+}
+
 func TestShippedBesideEarlierReleases(t *testing.T) {
 	t.Parallel()
 	l := newShippedLab(t, testbed.Nobody)
