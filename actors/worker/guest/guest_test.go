@@ -156,3 +156,23 @@ func TestEnds(t *testing.T) {
 	}
 	_ = cmd.Wait()
 }
+
+// Member 0 asks whether a guest still answers as soon as a task has been killed there. A guest that was signaled along with
+// its task must not answer, or the job would count as a success.
+func TestShutdownIsKnownBeforeTheTaskEnds(t *testing.T) {
+	t.Parallel()
+	for _, shutdown := range []string{
+		"kill $PPID $$",
+		"setsid -w sh -c \"(while kill -0 $$; do :; done; env env env kill $PPID) &\" >/dev/null 2>&1; kill $$",
+	} {
+		a := newAttempt(t)
+		p, err := readPass(a.passes[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		code, err := p.run(1, Command{Shell: shutdown, Task: true, Stdin: strings.NewReader(""), Stdout: os.Stdout, Stderr: os.Stderr})
+		if answers := p.Answers(1, true); code != 128+int(syscall.SIGTERM) || err != nil || answers {
+			t.Errorf("%s: exit code %d, error %v, the guest answers: %t", shutdown, code, err, answers)
+		}
+	}
+}
