@@ -97,9 +97,14 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	if g.nodes != nil {
 		return p.prefersOtherHosts(e, waited)
 	}
+	if g.patient && waited < LongestWait.Seconds() {
+		return slices.ContainsFunc(p.nodes, func(o *node) bool { // a drained or unfit worker counts, because it may return
+			return o != n && o.worker.State == entropy.WorkerAlive && o.able.has(g.index) && o.suspicion(g) == nil
+		})
+	}
 	b := n.suspicion(g)
 	suspect := b != nil && !n.bypasses(b, g) && e.work != "" && waited < LongestWait.Seconds()
-	waits := waited < RetryWait.Seconds() || g.patient && waited < LongestWait.Seconds()
+	waits := waited < RetryWait.Seconds()
 	if !waits && !suspect {
 		return false
 	}

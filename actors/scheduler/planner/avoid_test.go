@@ -131,6 +131,26 @@ func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
 	}
 }
 
+func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
+	y := newYard(t, "a")
+	b := entropy.Worker{ID: "b", State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}, Draining: true}
+	y.SetWorker(new(b))
+	y.submit(1, entropy.JobSpec{Actor: true})
+	for range entropy.DefaultMaxAttempts - 1 {
+		id := y.claim("a")
+		y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+		y.fail(id)
+	}
+	y.now = y.now.Add(time.Hour)
+	y.gets("a", false, "beside a drained worker")
+	if hurdles, _ := y.Explain("j000", y.now); hurdles[len(hurdles)-1].Fix != "entropy worker resume b" {
+		t.Errorf("explained as %v", hurdles)
+	}
+	b.State = entropy.WorkerLost
+	y.SetWorker(&b)
+	y.gets("a", true, "as the only connected worker")
+}
+
 func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {
 	y := newYard(t, "bad", "good")
 	y.submit(1, entropy.JobSpec{})
