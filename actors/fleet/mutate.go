@@ -180,9 +180,13 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 		has[h.AssignmentID] = true
 		v := entropy.VerdictReport
 		if !h.Spooled {
-			var err error
-			if v, _, err = s.cfg.Jobs.Reattach(ctx, h, w); err != nil {
+			verdict, stop, err := s.cfg.Jobs.Reattach(ctx, h, w)
+			if err != nil {
 				return nil, err
+			}
+			// Here, VerdictStop means superseded. A stop for another reason follows the first heartbeat as a directive.
+			if verdict != entropy.VerdictStop || stop == "" {
+				v = verdict
 			}
 		}
 		verdicts = append(verdicts, entropy.HeldVerdict{AssignmentID: h.AssignmentID, Verdict: v})

@@ -98,9 +98,6 @@ func (j *Job) Explain(now time.Time) Explanation {
 		if j.Reason == ReasonDependency { // a retry would fail at once, so suggest the command that finds the first failed job
 			fix = "entropy explain " + string(j.ID)
 		}
-		if t := j.attempt(j.LastAcked); t != nil && slices.Contains(t.Notes, lateSuccessNote) { // a retry would repeat finished work
-			fix = "entropy job " + string(j.ID)
-		}
 		add(HurdleFailed, fix, "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
 	case Canceled:
 		add(HurdleCanceled, j.retryCommand(), "it was canceled%s", plain.Because(j.Message))
@@ -230,8 +227,12 @@ func dependencies(after []Dependency) string {
 	return text
 }
 
-// retryCommand returns the command that runs a finished job again, from its checkpoint if it has one.
+// retryCommand returns the command that runs a finished job again, from its checkpoint if it has one. If a retry
+// would repeat finished work, it returns the command that shows the job.
 func (j *Job) retryCommand() string {
+	if t := j.attempt(j.LastAcked); t != nil && slices.Contains(t.Notes, lateSuccessNote) {
+		return "entropy job " + string(j.ID)
+	}
 	if len(j.Checkpoints) > 0 {
 		return "entropy retry --resume " + string(j.ID)
 	}

@@ -19,7 +19,7 @@ func (c *Complete) evidence(j *Job, answer Verdict, now time.Time) Decision {
 		}
 	}
 	a.Late = t != nil && j.wantsLateFiles(t)
-	if a.Late && j.State == Failed && c.Outcome == OutcomeSucceeded {
+	if a.Late && j.State.Terminal() && c.Outcome == OutcomeSucceeded {
 		a.Notes = cutNotes(append([]string{lateSuccessNote}, c.Notes...))
 	}
 	d := one(JobEvidence, now, a)
@@ -28,17 +28,17 @@ func (c *Complete) evidence(j *Job, answer Verdict, now time.Time) Decision {
 	return d
 }
 
-const lateSuccessNote = "its worker reported a success after the job had failed; check the attempt's output and files before you run the job again"
+const lateSuccessNote = "its worker reported a success after the job had ended; check the attempt's output and files before you run the job again"
 
 // wantsLateFiles reports whether the output and files of an attempt without a lease should still be stored. They should
-// if its result can still count, or if the job has failed and no later attempt has started.
+// if its result can still count, or if the job has failed or was canceled and no later attempt has started.
 func (j *Job) wantsLateFiles(t *Attempt) bool {
-	return j.Spec.Disconnect.LateResult != LateDiscard && j.unreported(t) && (!j.State.Terminal() || j.State == Failed && j.FilesDeletedAt == nil)
+	return j.Spec.Disconnect.LateResult != LateDiscard && j.unreported(t) && j.FilesDeletedAt == nil
 }
 
 // MayAccept returns nil while the assignment's artifacts and logs are worth storing: its completion could still be
-// accepted, or it is the lost last attempt of a failed job. Otherwise it returns CodeSuperseded, CodeForbidden or
-// CodeNotFound.
+// accepted, or it is the lost last attempt of a failed or canceled job. Otherwise it returns CodeSuperseded,
+// CodeForbidden or CodeNotFound.
 func (j *Job) MayAccept(id core.AssignmentID, w core.WorkerID) error {
 	t, err := j.ownedAttempt(id, w)
 	if err != nil {

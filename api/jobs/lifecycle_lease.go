@@ -240,6 +240,8 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Events: []JobEvent{j.started(0, now)}, Verdict: VerdictKeep, Stop: j.stopReason(now)}, nil
 	case j.Holds(c.AssignmentID): // ACKed, or its ACK is on its way
 		return Decision{Verdict: VerdictKeep, Stop: j.stopReason(now)}, nil
+	case j.State.Terminal() && j.wantsLateFiles(t): // unlike a superseded attempt, a canceled one saves its files
+		return Decision{Verdict: VerdictStop, Stop: ReasonCancel}, nil
 	case !j.canReturn(t), j.Spec.Disconnect.Worker == DisconnectStop:
 		// A DisconnectStop job should have stopped before its lease ended. Another job may now hold its concurrency key
 		// or other reservations.
@@ -257,10 +259,10 @@ func (c Reattach) decide(j *Job, now time.Time) (Decision, error) {
 // canReturn reports whether a lost attempt may still reattach or deliver a result.
 func (j *Job) canReturn(t *Attempt) bool { return !j.State.Terminal() && j.unreported(t) }
 
-// unreported reports whether t is the last ACKed attempt, was lost, and has no verdict. A preempted attempt whose lease
-// ended before its worker confirmed the stop is treated as lost.
+// unreported reports whether t is the last ACKed attempt, was lost, and has no verdict. A preempted or canceled attempt whose
+// lease ended before its worker confirmed the stop is treated as lost.
 func (j *Job) unreported(t *Attempt) bool {
-	return t.AssignmentID == j.LastAcked && len(t.Members) == 0 && (t.End == EndLost || t.End == EndPreempted) && t.Answer == ""
+	return t.AssignmentID == j.LastAcked && len(t.Members) == 0 && (t.End == EndLost || t.End == EndPreempted || t.End == EndCanceled) && t.Answer == ""
 }
 
 // stopReason returns why the running assignment should be stopped, or "".

@@ -363,7 +363,7 @@ func (r *randomJob) checkAnswer(t fataler, cmd jobs.JobCommand, d jobs.Decision,
 	case known && answered && (d.Verdict != first || !d.Repeat || len(d.Events) > 0):
 		t.Fatalf("%s was first %s, then %s (%v)", c.AssignmentID, first, d.Verdict, d.Events)
 	case known && !answered:
-		if mayErr := r.job.MayAccept(c.AssignmentID, c.WorkerID); (mayErr == nil) != (d.Verdict == jobs.VerdictAccepted || r.job.State == jobs.Failed && d.Events[0].Attrs.Late) {
+		if mayErr := r.job.MayAccept(c.AssignmentID, c.WorkerID); (mayErr == nil) != (d.Verdict == jobs.VerdictAccepted || r.job.State.Terminal() && d.Events[0].Attrs.Late) {
 			t.Fatalf("MayAccept says %v, the completion is %s", mayErr, d.Verdict)
 		}
 		r.answers[c.AssignmentID] = d.Verdict

@@ -137,6 +137,27 @@ func TestShippedFilesArriveLate(t *testing.T) {
 	l.expect("rm out; entropy slurm fetch "+once+" >&2; cat result", "42")
 }
 
+// Two jobs are canceled while their worker is disconnected. One has finished there, and the other still runs.
+func TestCanceledJobsKeepLateFiles(t *testing.T) {
+	t.Parallel()
+	l := newShippedLab(t, testbed.Nobody)
+	const work = "echo began n1; until [ -e /tmp/end ]; do sleep 0.1; done; "
+	finished := l.submit("-w n1", work+"echo 42 >result; touch /tmp/1")
+	running := l.submit("-w n1", work+"echo 21 >partial; touch /tmp/2; exec sleep 600")
+	l.awaitLine(finished, "began")
+	l.awaitLine(running, "began")
+	n1 := l.hosts["n1"]
+	n1.Cut()
+	n1.Until("touch /tmp/end; ls /tmp/1 /tmp/2")
+	l.user("entropy cancel " + finished + " " + running + "; ! entropy wait " + finished + " && ! entropy wait " + running)
+	n1.Heal()
+	for _, job := range []string{finished, running} {
+		l.head.Until("entropy job --output json %s | grep superseded", job)
+		l.user("rm -f out; entropy slurm fetch " + job)
+	}
+	l.expect("cat result partial", "42 21")
+}
+
 func TestShippedBesideEarlierReleases(t *testing.T) {
 	t.Parallel()
 	l := newShippedLab(t, testbed.Nobody)
