@@ -48,7 +48,7 @@ func (w *world) scheduleFaults() {
 	often(w.shape.reboots, func() { w.someHost().reboot(w.between(time.Second, 2*w.shape.ttl)) })
 	often(w.shape.suspends, func() { w.someHost().suspend(w.between(100*time.Millisecond, 3*w.shape.ttl)) })
 	often(w.shape.cuts, func() { w.cutLink(&w.busyHost().link) })
-	often(w.shape.lostStages, w.stored.loseStaged)
+	often(w.shape.lostStages, func() { w.stored.losing = true })
 	often(w.shape.totalCuts, w.cutAll)
 	often(w.shape.forgeries, w.forge)
 }

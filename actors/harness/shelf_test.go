@@ -23,6 +23,7 @@ var _ actors.Store = (*shelf)(nil)
 type stored struct {
 	files  *memjournal.Files
 	staged []entropy.AssignmentID
+	losing bool // staged data is lost just before the next artifact is published
 
 	output   map[entropy.AssignmentID][]byte // standard output that is flushed
 	appended map[entropy.AssignmentID][]byte // standard output that is not yet flushed
@@ -48,7 +49,7 @@ func (s *stored) loseStaged() {
 	for _, a := range s.staged {
 		s.files.Discard(a)
 	}
-	s.staged = nil
+	s.staged, s.losing = nil, false
 }
 
 func (s *shelf) alive() bool { return s.w.con.alive(s.plane) }
@@ -75,6 +76,9 @@ func (s *shelf) Publish(ctx context.Context, a entropy.AssignmentID, arts []entr
 	}
 	if b := s.w.stored.appended[a]; b != nil {
 		s.w.stored.output[a] = b
+	}
+	if s.w.stored.losing && len(arts) > 0 {
+		s.w.stored.loseStaged()
 	}
 	return s.Files.Publish(ctx, a, arts)
 }
