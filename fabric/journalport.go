@@ -29,8 +29,8 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 // command. The remaining jobs have no known owner, so the brakes of every user in their tenant apply to them.
 const maxModels = 1000
 
-// EachQueued implements actors.Journal. It loads the full record only for retried jobs and for the few jobs that
-// exclude some worker.
+// EachQueued implements actors.Journal. It loads the full record only for jobs whose placement depends on earlier
+// attempts: retries, actors, and jobs that exclude some worker.
 func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
 	traits, err := p.QueuedTraits(ctx)
 	if err != nil {
@@ -63,7 +63,7 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 		if q.Priority != j.Spec.Priority {
 			j.PriorityNow = &q.Priority
 		}
-		if q.HasExclusions || q.Retried {
+		if q.HasExclusions || q.Retried || q.Demand.Require[entropy.LabelActors] != "" {
 			whole, err := p.Job(ctx, q.ID)
 			if err != nil {
 				return err

@@ -17,6 +17,8 @@ const (
 	RetryWait = 30 * time.Second
 	// LongestWait is the longest that a job waits for a preferred worker that is busy.
 	LongestWait = 6 * time.Hour
+	// restartWait is how long an actor's last attempt waits for a preferred worker that is lost or has left.
+	restartWait = 10 * time.Minute
 )
 
 // Hurdle codes for jobs that are kept away from a worker.
@@ -98,8 +100,9 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 		return p.prefersOtherHosts(e, waited)
 	}
 	if g.patient && waited < LongestWait.Seconds() {
-		return slices.ContainsFunc(p.nodes, func(o *node) bool { // a drained or unfit worker counts, because it may return
-			return o != n && o.worker.State == entropy.WorkerAlive && o.able.has(g.index) && o.suspicion(g) == nil
+		return slices.ContainsFunc(p.nodes, func(o *node) bool { // a drained, unfit or restarting worker counts
+			present := o.worker.State == entropy.WorkerAlive || p.now-o.absent < restartWait.Seconds()
+			return o != n && present && o.able.has(g.index) && o.suspicion(g) == nil
 		})
 	}
 	b := n.suspicion(g)

@@ -148,6 +148,9 @@ func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
 	}
 	b.State = entropy.WorkerLost
 	y.SetWorker(&b)
+	y.now = y.now.Add(9 * time.Minute)
+	y.gets("a", false, "while the other worker may be restarting")
+	y.now = y.now.Add(2 * time.Minute)
 	y.gets("a", true, "as the only connected worker")
 }
 

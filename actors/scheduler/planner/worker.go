@@ -42,6 +42,7 @@ type node struct {
 	fresh    bool // it has gained free capacity since the last Settled
 
 	brakes []*brake.Brake
+	absent float64 // when it was lost or left, in the planner's seconds
 
 	cached []string // keys of the data of its recent jobs, the newest last
 
@@ -131,6 +132,9 @@ func (p *Planner) SetWorker(w *entropy.Worker) {
 	p.unmarkAll(n)
 	p.recall(n)
 	p.count(n, -1)
+	if n.worker == nil || n.worker.State == entropy.WorkerAlive {
+		n.absent = p.now
+	}
 	n.worker = w
 	p.attachBrakes(n)
 	p.count(n, 1)
