@@ -22,6 +22,7 @@
 package journeys
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -57,6 +58,12 @@ func TestJourneys(t *testing.T) {
 			"slow": func(ts *testscript.TestScript, _ bool, _ []string) {
 				testenv.Integration(ts.Value(testKey{}).(testing.TB))
 			}},
+		Condition: func(name string) (bool, error) {
+			if name != "race" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return testenv.Race, nil
+		},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
 			env.Values[testKey{}] = env.T()

@@ -184,7 +184,7 @@ func (l *lab) nats(bin string) *service {
 func (l *lab) clickHouse() *service {
 	server, g := chdbtest.Start(l), newGate(l.T)
 	disk := newGate(l.T)
-	disk.target.Store(&server.Addr)
+	disk.target.Store(new(server.Addr))
 	fill := l.fillable(g, disk, http.StatusInternalServerError, "Code: 243. DB::Exception: Cannot reserve 1.00 MiB, not enough space. (NOT_ENOUGH_SPACE)",
 		func(r *http.Request) bool { return strings.HasPrefix(r.URL.Query().Get("query"), "INSERT") })
 	return &service{named: "ClickHouse", gate: g, fill: fill,
