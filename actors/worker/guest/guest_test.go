@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
@@ -161,18 +163,25 @@ func TestEnds(t *testing.T) {
 // its task must not answer, or the job would count as a success.
 func TestShutdownIsKnownBeforeTheTaskEnds(t *testing.T) {
 	t.Parallel()
-	for _, shutdown := range []string{
-		"kill $PPID $$",
-		"setsid -w sh -c \"(while kill -0 $$; do :; done; env env env kill $PPID) &\" >/dev/null 2>&1; kill $$",
-	} {
-		a := newAttempt(t)
-		p, err := readPass(a.passes[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		code, err := p.run(1, Command{Shell: shutdown, Task: true, Stdin: strings.NewReader(""), Stdout: os.Stdout, Stderr: os.Stderr})
-		if answers := p.Answers(1, true); code != 128+int(syscall.SIGTERM) || err != nil || answers {
-			t.Errorf("%s: exit code %d, error %v, the guest answers: %t", shutdown, code, err, answers)
+	p, err := readPass(newAttempt(t).passes[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	code, err := p.run(1, Command{Shell: "kill $PPID $$", Task: true, Stdin: strings.NewReader(""), Stdout: os.Stdout, Stderr: os.Stderr})
+	if answers := p.Answers(1, true); code != 128+int(syscall.SIGTERM) || err != nil || answers {
+		t.Errorf("exit code %d, error %v, the guest answers: %t", code, err, answers)
+	}
+}
+
+// The guest's own SIGTERM may follow the end of a task, even of one that exits with 0.
+func TestATaskWaitsForTheShutdownSignal(t *testing.T) {
+	t.Parallel()
+	for _, task := range []string{"kill $$", "trap 'exit 0' TERM; sleep 1; kill $$"} { // shorter runs that exit with 0 do not wait
+		client, server := net.Pipe()
+		go serveCommand(server, func(grace time.Duration) bool { return grace > 0 })
+		end, err := (&Command{Shell: task, Stdin: strings.NewReader(""), Stdout: os.Stdout, Stderr: os.Stderr}).exchange(client, new(atomic.Bool))
+		if client.Close(); err != nil || !end.Stopped {
+			t.Errorf("%s: ended as %+v, error %v", task, end, err)
 		}
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"os/signal"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/shutdown"
 )
 
 // handshakeTimeout is the timeout for a client's TLS handshake.
@@ -25,10 +25,6 @@ const handshakeTimeout = 10 * time.Second
 
 // maxHandshakes limits the number of concurrent unauthenticated connections.
 const maxHandshakes = 64
-
-// shutdownWait is how long a guest waits for its own SIGTERM after a command was terminated by something other than
-// member 0. A host that shuts down signals its processes in no particular order.
-const shutdownWait = 3 * time.Second
 
 // serve runs commands from member 0 until it receives SIGTERM. It then waits for running commands, which the worker
 // signals too and gives the job's grace period.
@@ -47,14 +43,8 @@ func (p *Pass) serve() error {
 	term, release := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer release()
 	context.AfterFunc(term, func() { l.Close() })
-	stopping := func(killed bool) bool {
-		if killed {
-			select {
-			case <-term.Done():
-			case <-time.After(shutdownWait):
-			}
-		}
-		if term.Err() == nil && !p.ledger.Stopping() { // a command can exit before the signal is handled here
+	stopping := func(grace time.Duration) bool {
+		if !shutdown.Within(term, grace) && !p.ledger.Stopping() {
 			return false
 		}
 		l.Close() // stop listening before member 0 learns of the stop; see Answers
@@ -91,7 +81,7 @@ func (p *Pass) serve() error {
 }
 
 // serveCommand runs one command for member 0. The command gets SIGTERM if member 0 disconnects.
-func serveCommand(conn net.Conn, stopping func(killed bool) bool) {
+func serveCommand(conn net.Conn, stopping func(grace time.Duration) bool) {
 	in, out := gob.NewDecoder(conn), gob.NewEncoder(conn)
 	var mu sync.Mutex
 	send := func(m output) error {
@@ -105,21 +95,20 @@ func serveCommand(conn net.Conn, stopping func(killed bool) bool) {
 	}
 	cmd := exec.Command("/bin/sh", "-c", first.Command)
 	var reading sync.WaitGroup
-	var canceled atomic.Bool
-	code, err := relayCommand(cmd, in, send, &reading, &canceled)
+	began := time.Now()
+	code, err := relayCommand(cmd, in, send, &reading)
 	if err != nil {
 		_ = send(output{Stream: 2, Data: fmt.Appendf(nil, "entropy: %v\n", err)})
 		code = 126
 	}
-	end := output{Code: code, Stopped: stopping(terminates(syscall.Signal(code-128)) && !canceled.Load())}
+	end := output{Code: code, Stopped: stopping(shutdown.Grace(time.Since(began), terminates(syscall.Signal(code-128))))}
 	if send(end) == nil && !end.Stopped {
 		reading.Wait() // closing with unread input resets the connection, which looks like a lost member
 	}
 }
 
-// relayCommand runs a command, relays its streams and signals over the connection, and returns its exit code. It sets
-// canceled if member 0 terminates the command.
-func relayCommand(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, reading *sync.WaitGroup, canceled *atomic.Bool) (int, error) {
+// relayCommand runs a command, relays its streams and signals over the connection, and returns its exit code.
+func relayCommand(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, reading *sync.WaitGroup) (int, error) {
 	stdin, err1 := cmd.StdinPipe()
 	stdout, err2 := cmd.StdoutPipe()
 	stderr, err3 := cmd.StderrPipe()
@@ -134,12 +123,10 @@ func relayCommand(cmd *exec.Cmd, in *gob.Decoder, send func(output) error, readi
 		for {
 			var m input
 			if err := in.Decode(&m); err != nil {
-				canceled.Store(true)
 				group.Signal(syscall.SIGTERM)
 				return
 			}
 			if m.Signal != 0 {
-				canceled.CompareAndSwap(false, terminates(syscall.Signal(m.Signal)))
 				group.Signal(syscall.Signal(m.Signal))
 				continue
 			}

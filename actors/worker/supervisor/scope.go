@@ -51,7 +51,7 @@ func inScope(command []string) []string {
 		return nil
 	}
 	// Units stop in reverse order, so at a shutdown the scope lasts until the worker is evacuated
-	// and noLoginFile exists, and ends before network file systems are unmounted.
+	// and /run/nologin exists, and ends before network file systems are unmounted.
 	argv := []string{run, "--scope", "--quiet", "--collect", "--property=Delegate=yes", "--unit=" + scopePrefix + rand.Text(),
 		"--property=Before=entropy-worker.service", "--property=Before=systemd-user-sessions.service",
 		"--property=After=remote-fs.target", "--property=TasksMax=infinity"}

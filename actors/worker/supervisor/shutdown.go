@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -11,46 +10,31 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/shutdown"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
 const (
-	// termGrace is how long a result waits for the supervisor's own SIGTERM if a shutdown is likely.
-	termGrace = time.Second
-	// quietTermGrace caps the wait if no shutdown is likely. The wait is then 1 % of the run time.
-	quietTermGrace = 200 * time.Millisecond
 	// evacuationDelay is how long a failure during a shutdown keeps its slot, so that the agent
 	// begins to evacuate before it would start the next job.
 	evacuationDelay = 2 * time.Second
 	// initInterval is the shortest time between two queries of systemd, which cost a process each.
 	initInterval = 250 * time.Millisecond
-	// noLoginFile exists while a host shuts down; see pam_nologin(8).
-	noLoginFile = "/run/nologin"
 )
 
 // shutdownReason returns the reason to report for a run that ended because the host is shutting down, or "" if it did
 // not. It applies to runs that the supervisor did not stop.
 //
-// Init sends SIGTERM to the jobs and the supervisor in no fixed order, and a job may handle it and exit with any code,
-// even 0. So the result waits briefly for the supervisor's SIGTERM. Even earlier, init stops services that a job may
-// need, so a failure during a shutdown is not the job's fault.
+// The result waits briefly for the supervisor's SIGTERM; see package shutdown. Even earlier, init stops services that a
+// job may need, so a failure during a shutdown is not the job's fault.
 func (e *Engine) shutdownReason(c *entropy.Completion, ran time.Duration, mayRerun bool) entropy.Reason {
-	grace := min(ran/100, quietTermGrace).Truncate(10 * time.Millisecond) // so a run below 1 s does not wait
-	if _, err := os.Stat(noLoginFile); err == nil || c.Signal == "SIGTERM" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGTERM) {
-		grace = termGrace
-	}
+	grace := shutdown.Grace(ran, c.Signal == "SIGTERM" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGTERM))
 	interrupted := c.Outcome == entropy.OutcomeFailed && e.hostIsStopping()
 	if interrupted {
 		grace = evacuationDelay
 	}
-	if grace > 0 {
-		select {
-		case <-e.stopping.Done():
-		case <-time.After(grace):
-		}
-	}
-	if e.stopping.Err() != nil {
+	if shutdown.Within(e.stopping, grace) {
 		return entropy.ReasonContract
 	}
 	if interrupted && mayRerun {
