@@ -182,7 +182,8 @@ func (x *explainer) withheld(n *node) bool {
 			w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
 	default:
 		if x.g.patient {
-			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f hours for a slot on another worker", w.ID, LongestWait.Hours())
+			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f hours for a slot on another worker, "+
+				"or %.0f minutes if all others are disconnected", w.ID, LongestWait.Hours(), restartWait.Minutes())
 			break
 		}
 		x.add(code, "", "it failed on worker %s and waits a limited time for another worker", w.ID)
