@@ -2,6 +2,7 @@ package failover
 
 import (
 	"fmt"
+	"hash/maphash"
 	"math/bits"
 	"slices"
 	"strings"
@@ -74,9 +75,12 @@ type explorer struct {
 	fault    error
 	messages []message
 	grants   []Grant
-	seen     map[world]bool
+	seen     map[[2]uint64]bool // 128-bit hashes, because the worlds themselves would take many gigabytes
+	current  world
 	todo     []world
 }
+
+var hashSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 
 func intern[T comparable](table *[]T, set string, v T) string {
 	i := slices.Index(*table, v)
@@ -92,6 +96,9 @@ func intern[T comparable](table *[]T, set string, v T) string {
 
 // visit adds the current states to the deliverable messages, and queues w for exploration unless it was seen before.
 func (e *explorer) visit(w world) {
+	if w == e.current { // most deliveries change nothing
+		return
+	}
 	for x, h := range w.hosts {
 		said := h.State
 		said.Followed = false // the leader reads the current value
@@ -100,8 +107,8 @@ func (e *explorer) visit(w world) {
 		w.sent[x] = string(slices.DeleteFunc(sent, func(i rune) bool { return e.messages[i].N+1 < min(w.hosts[0].N, w.hosts[1].N) }))
 	}
 	w.grants = intern(&e.grants, w.grants, w.witness)
-	if !e.seen[w] {
-		e.seen[w], e.todo = true, append(e.todo, w)
+	if key := [2]uint64{maphash.Comparable(hashSeeds[0], w), maphash.Comparable(hashSeeds[1], w)}; !e.seen[key] {
+		e.seen[key], e.todo = true, append(e.todo, w)
 	}
 }
 
@@ -120,11 +127,11 @@ func (e *explorer) set(w world, x int, s State) {
 func (e *explorer) explore() error {
 	a := State{ID: "a", Role: Alone, Partner: "b"}.Pair(e.witness)
 	b := State{ID: "b", Role: Behind, Partner: "a"}.Stored(a)
-	e.seen = make(map[world]bool)
+	e.seen = make(map[[2]uint64]bool)
 	e.visit(world{hosts: [2]host{{State: a}, {State: b}}, witness: Grant{Witness: "w0"}})
 	for len(e.todo) > 0 && e.fault == nil {
 		w := e.todo[0]
-		e.todo = e.todo[1:]
+		e.current, e.todo = w, e.todo[1:]
 		for x, h := range w.hosts {
 			switch {
 			case w.acked&^(h.holds()|w.hosts[1-x].holds()) != 0:
