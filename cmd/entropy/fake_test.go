@@ -152,11 +152,13 @@ func (f *fakeService) ended(ids []entropy.JobID) (out []*entropy.Job) {
 }
 
 func (f *fakeService) HasBlobs(_ context.Context, sums []string) (missing []string, err error) {
+	f.mu.Lock()
 	for _, s := range sums {
 		if _, ok := f.blobs[s]; !ok {
 			missing = append(missing, s)
 		}
 	}
+	f.mu.Unlock()
 	return missing, f.call("has")
 }
 
@@ -168,7 +170,9 @@ func (f *fakeService) PutBlob(ctx context.Context, sum string, size int64, r io.
 	if got := sha256.Sum256(b); hex.EncodeToString(got[:]) != sum || int64(len(b)) != size {
 		return entropy.Errorf(entropy.CodeInvalid, "the content differs")
 	}
+	f.mu.Lock()
 	f.blobs[sum] = b
+	f.mu.Unlock()
 	if f.alsoPut != nil {
 		return f.alsoPut.PutBlob(ctx, sum, size, strings.NewReader(string(b)))
 	}
