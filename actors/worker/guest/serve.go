@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/shutdown"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // handshakeTimeout is the timeout for a client's TLS handshake.
@@ -44,7 +45,7 @@ func (p *Pass) serve() error {
 	defer release()
 	context.AfterFunc(term, func() { l.Close() })
 	stopping := func(grace time.Duration) bool {
-		if !shutdown.Within(term, grace) && !p.ledger.Stopping() {
+		if retry.Sleep(term, grace) == nil && !p.ledger.Stopping() {
 			return false
 		}
 		l.Close() // stop listening before member 0 learns of the stop; see Answers

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/shutdown"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -34,7 +35,7 @@ func (e *Engine) shutdownReason(c *entropy.Completion, ran time.Duration, mayRer
 	if interrupted {
 		grace = evacuationDelay
 	}
-	if shutdown.Within(e.stopping, grace) {
+	if retry.Sleep(e.stopping, grace) != nil {
 		return entropy.ReasonContract
 	}
 	if interrupted && mayRerun {

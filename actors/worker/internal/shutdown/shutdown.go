@@ -5,7 +5,6 @@
 package shutdown
 
 import (
-	"context"
 	"os"
 	"time"
 )
@@ -25,15 +24,4 @@ func Grace(ran time.Duration, terminated bool) time.Duration {
 		return likelyGrace
 	}
 	return min(ran/100, quietGrace).Truncate(10 * time.Millisecond) // so a run below 1 s does not wait
-}
-
-// Within reports whether term, the context that SIGTERM cancels, is done within grace.
-func Within(term context.Context, grace time.Duration) bool {
-	if grace > 0 {
-		select {
-		case <-term.Done():
-		case <-time.After(grace):
-		}
-	}
-	return term.Err() != nil
 }
