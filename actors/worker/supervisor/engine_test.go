@@ -495,3 +495,23 @@ func TestGraceIsPartOfTheLease(t *testing.T) {
 		}
 	}
 }
+
+// A background process is identified even while it calls exec or exits, when its environment cannot be read.
+func TestChangingBackgroundProcessesAreEnded(t *testing.T) {
+	everyWay(t, func(t *testing.T, e *Engine) {
+		var seq uint64
+		for i := range 20 {
+			dir := t.TempDir()
+			it := sh(fmt.Sprint("a", i), `cd "$DIR"; mkfifo up
+				setsid sh -c 'sh -c "$AGAIN" & echo $$ >parent; echo $! >child; echo >up; eval "$AGAIN"' & read _ <up`)
+			it.Assignment.Spec.Env = map[string]string{"DIR": dir, "AGAIN": `test -d "$DIR" && exec sh -c "$AGAIN"`}
+			begin(t, e, it)
+			seq = nextExit(t, e, seq).Completion.CompletionSeq
+			for _, name := range []string{"parent", "child"} {
+				if alive(t, awaitFile(t, filepath.Join(dir, name))) {
+					t.Fatalf("the %s outlived the reported exit of run %d", name, i)
+				}
+			}
+		}
+	})
+}

@@ -240,17 +240,16 @@ func signalIf(pid int, signal unix.Signal, check func() bool) {
 // environOf returns a process's environment. Root without CAP_SYS_PTRACE, as in most containers, cannot read that of
 // another account's process, so it retries as that account.
 func environOf(pid int) []byte {
-	dir := "/proc/" + strconv.Itoa(pid)
-	b, err := os.ReadFile(dir + "/environ")
+	b, err := system.Environ(pid)
 	if !errors.Is(err, unix.EACCES) || os.Geteuid() != 0 {
 		return b
 	}
 	var st unix.Stat_t
-	if unix.Stat(dir, &st) != nil || st.Uid == 0 {
+	if unix.Stat("/proc/"+strconv.Itoa(pid), &st) != nil || st.Uid == 0 {
 		return nil
 	}
 	as := runas.Account{UID: int(st.Uid), GID: int(st.Gid)}
-	_ = as.Do(func() error { b, err = os.ReadFile(dir + "/environ"); return err }) // the process may have exited already
+	_ = as.Do(func() error { b, err = system.Environ(pid); return err }) // the process may have exited already
 	return b
 }
 

@@ -1,7 +1,9 @@
 package supervisor
 
 import (
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,6 +29,9 @@ type tree struct {
 	user     int  // the run's temporary UID, or 0
 	killed   bool // something outlived the leader, and may have to be reaped here
 	vacant   bool // no other process was left when the leader had ended
+
+	mu    sync.Mutex
+	known map[int]uint64 // start times of the processes that strays returned last, by PID
 }
 
 // term sends SIGTERM to every process once. In a container, it signals only the first process.
@@ -147,15 +152,25 @@ func (t *tree) owns(pid int) bool {
 	return t.inSession(pid) || t.user != 0 && userOf(pid) == t.user || assignmentOf(pid, t.spool) == t.id
 }
 
-// strays returns the orphans that left the group but belong to the run.
+// strays returns the orphans that left the group but belong to the run. It remembers them until they have exited,
+// because an exiting process loses its environment before its own children become orphans.
 func (t *tree) strays() []int {
-	var mine []int
-	for _, pid := range t.children.orphans() {
-		if t.owns(pid) {
-			mine = append(mine, pid)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	mine := map[int]uint64{}
+	for pid, started := range t.known {
+		if p, ok := system.ProcessOf(pid); ok && !p.Ended && p.Started == started {
+			mine[pid] = started
 		}
 	}
-	return mine
+	for _, pid := range t.children.orphans() {
+		if t.owns(pid) {
+			p, _ := system.ProcessOf(pid)
+			mine[pid] = p.Started
+		}
+	}
+	t.known = mine
+	return slices.Collect(maps.Keys(mine))
 }
 
 // awaitEnd blocks until no process is left. On every poll it calls the given function, which may kill the remaining

@@ -6,18 +6,22 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// processOf reads proc_pid_stat(5).
-func processOf(pid int) (p Process, ok bool) {
-	dir := "/proc/" + strconv.Itoa(pid)
-	b, err := os.ReadFile(dir + "/stat")
+// statFields returns the fields of proc_pid_stat(5) from the third on, or nil if the file cannot be read.
+func statFields(pid int) []string {
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return p, false
+		return nil
 	}
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // skip the command name, which may contain spaces and parentheses
+	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // skip the command name, which may contain spaces and parentheses
+}
+
+func processOf(pid int) (p Process, ok bool) {
+	f := statFields(pid)
 	if len(f) < 20 {
 		return p, false
 	}
@@ -44,7 +48,49 @@ func processes() []int {
 	return pids
 }
 
-func environ(pid int) ([]byte, error) { return os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ") }
+// execTimeout limits the wait for a process to complete an exec, which can block on a network file system.
+const execTimeout = 2 * time.Second
+
+// environ retries while the process is in exec, during which the kernel reports an empty environment.
+func environ(pid int) ([]byte, error) {
+	for end := time.Now().Add(execTimeout); ; time.Sleep(time.Millisecond) {
+		b, err := readAtOnce("/proc/" + strconv.Itoa(pid) + "/environ")
+		if len(b) > 0 || err != nil || !expectsEnviron(pid) || time.Now().After(end) {
+			return b, err
+		}
+	}
+}
+
+// readAtOnce returns a file's contents from a single read. An exec between two reads would truncate an environment.
+func readAtOnce(path string) ([]byte, error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer unix.Close(fd)
+	for size := 8 << 10; ; size *= 4 {
+		b := make([]byte, size)
+		n, err := unix.Pread(fd, b, 0)
+		if err != nil {
+			return nil, &os.PathError{Op: "read", Path: path, Err: err}
+		}
+		if n < size {
+			return b[:n], nil
+		}
+	}
+}
+
+// expectsEnviron reports whether a process has a non-empty environment, or is in exec and may get one.
+func expectsEnviron(pid int) bool {
+	const exiting, kernelThread = 0x4, 0x200000 // PF_EXITING, PF_KTHREAD
+	f := statFields(pid)
+	if len(f) < 49 {
+		return false
+	}
+	flags, err := strconv.ParseUint(f[6], 10, 32)
+	startCode, envStart, envEnd := f[23], f[47], f[48] // exec sets startCode last
+	return err == nil && flags&(exiting|kernelThread) == 0 && (startCode == "0" || envStart != envEnd)
+}
 
 func awaitExit(pid int) {
 	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == syscall.EINTR {
