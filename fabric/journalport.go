@@ -64,11 +64,11 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 			j.PriorityNow = &q.Priority
 		}
 		if q.HasExclusions || q.Retried || q.Demand.Require[entropy.LabelActors] != "" {
-			whole, err := p.Job(ctx, q.ID)
-			if err != nil {
-				return err
+			if j = models[of]; j == nil || j.ID != q.ID {
+				if j, err = p.Job(ctx, q.ID); err != nil {
+					return err
+				}
 			}
-			j = whole
 		}
 		if q.Held {
 			return nil
