@@ -22,6 +22,7 @@
 package journeys
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -83,9 +84,19 @@ func TestJourneys(t *testing.T) {
 			for _, name := range []string{"CONTAINERS_CONF", "DOCKER_HOST", "CONTAINERD_ADDRESS"} {
 				env.Setenv(name, os.Getenv(name)) // leftovers.Run set these to keep tests away from the machine's container engines
 			}
-			return os.Symlink(filepath.Join(stage, "bin"), bin)
+			return linkPrograms(bin)
 		},
 	})
+}
+
+// linkPrograms creates a directory with links to the staged programs, to which a script may add its own.
+func linkPrograms(dir string) error {
+	programs, err := os.ReadDir(filepath.Join(stage, "bin"))
+	err = errors.Join(err, os.Mkdir(dir, 0o755))
+	for _, p := range programs {
+		err = errors.Join(err, os.Symlink(filepath.Join(stage, "bin", p.Name()), filepath.Join(dir, p.Name())))
+	}
+	return err
 }
 
 func awaitCommand(ts *testscript.TestScript, negated bool, args []string) {
