@@ -110,21 +110,28 @@ func (c *children) forget(pid int) {
 
 // orphans returns the live children that are not leaders of runs, and reaps the dead ones.
 func (c *children) orphans() []int {
+	alive, _ := c.scan()
+	return alive
+}
+
+// scan is like orphans, but also reports whether it reaped a process. That process's children may be missing from the list.
+func (c *children) scan() (alive []int, reaped bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.adopt == nil {
-		return c.scattered()
+		return c.scattered(), false
 	}
-	var alive []int
 	for _, pid := range childPIDs() {
 		if c.leads(pid) {
 			continue
 		}
-		if !c.ended(pid) || !c.reapOrphan(pid) {
+		if c.ended(pid) && c.reapOrphan(pid) {
+			reaped = true
+		} else {
 			alive = append(alive, pid)
 		}
 	}
-	return alive
+	return alive, reaped
 }
 
 // reapOrphan reaps an orphan if it has exited, adds its CPU time to its job, and reports whether it is gone.

@@ -515,3 +515,21 @@ func TestChangingBackgroundProcessesAreEnded(t *testing.T) {
 		}
 	})
 }
+
+// A daemon is found even if its parent is still exiting when the job ends. The parent's memory prolongs its exit.
+func TestDaemonOfAnExitingParentIsEnded(t *testing.T) {
+	e := testEngine(t, t.TempDir())
+	e.slots.cgroups = nil
+	var seq uint64
+	for i := range 5 {
+		dir := t.TempDir()
+		it := sh(fmt.Sprint("a", i), `cd "$DIR"; mkfifo up
+			setsid sh -c 'sleep 600 & echo $! >pid; exec dd if=/dev/zero of=up bs=200M count=1' & exec head -c1 up`)
+		it.Assignment.Spec.Env = map[string]string{"DIR": dir}
+		begin(t, e, it)
+		seq = nextExit(t, e, seq).Completion.CompletionSeq
+		if alive(t, awaitFile(t, dir+"/pid")) {
+			t.Fatalf("the daemon outlived the reported exit of run %d", i)
+		}
+	}
+}

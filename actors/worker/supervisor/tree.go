@@ -98,7 +98,8 @@ func (t *tree) kill() {
 		}
 	}
 	_ = unix.Kill(-t.leader, unix.SIGKILL)
-	for _, pid := range t.strays() {
+	strays, _ := t.strays()
+	for _, pid := range strays {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
 }
@@ -122,10 +123,10 @@ func (t *tree) sweep() (left []leftover) {
 	return left
 }
 
-// empty reports whether no process is left. The leader must have been reaped.
-func (t *tree) empty() bool {
+// empty reports whether no process is left, and whether that answer is certain. The leader must have been reaped.
+func (t *tree) empty() (empty, certain bool) {
 	if t.vacant || t.cgroup != nil {
-		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0
+		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0, true
 	}
 	for { // reap the exited orphans in the process group
 		var usage unix.Rusage
@@ -136,7 +137,11 @@ func (t *tree) empty() bool {
 			t.meter.Reaped(&usage)
 		}
 	}
-	return unix.Kill(-t.leader, 0) == unix.ESRCH && len(t.strays()) == 0
+	if unix.Kill(-t.leader, 0) != unix.ESRCH {
+		return false, true
+	}
+	strays, complete := t.strays()
+	return len(strays) == 0, complete
 }
 
 // orphans returns the processes of the run that have lost their parent.
@@ -152,9 +157,10 @@ func (t *tree) owns(pid int) bool {
 	return t.inSession(pid) || t.user != 0 && userOf(pid) == t.user || assignmentOf(pid, t.spool) == t.id
 }
 
-// strays returns the orphans that left the group but belong to the run. It remembers them until they have exited,
-// because an exiting process loses its environment before its own children become orphans.
-func (t *tree) strays() []int {
+// strays returns the orphans that left the group but belong to the run. An exiting process has no environment to
+// identify it by, so strays remembers the processes that it has returned before. The list is not complete if any other
+// orphan is exiting or has just exited: its children, which are about to become orphans, may belong to the run.
+func (t *tree) strays() (pids []int, complete bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	mine := map[int]uint64{}
@@ -163,21 +169,33 @@ func (t *tree) strays() []int {
 			mine[pid] = started
 		}
 	}
-	for _, pid := range t.children.orphans() {
-		if t.owns(pid) {
-			p, _ := system.ProcessOf(pid)
+	orphans, reaped := t.children.scan()
+	complete = !reaped
+	for _, pid := range orphans {
+		owned := t.owns(pid)
+		if p, ok := system.ProcessOf(pid); owned {
 			mine[pid] = p.Started
+		} else if !ok || p.Exiting {
+			complete = false
 		}
 	}
 	t.known = mine
-	return slices.Collect(maps.Keys(mine))
+	return slices.Collect(maps.Keys(mine)), complete
 }
+
+// exitTimeout limits how long a run's result waits for an exiting orphan that may belong to another run.
+const exitTimeout = 2 * time.Second
 
 // awaitEnd blocks until no process is left. On every poll it calls the given function, which may kill the remaining
 // ones. It waits indefinitely for a process that is stuck in the kernel, because that process could still write.
 func (t *tree) awaitEnd(again func()) {
 	backoff := retry.Backoff{First: time.Millisecond, Max: 50 * time.Millisecond}
-	for !t.empty() {
+	for lastSeen := time.Now(); ; {
+		if empty, certain := t.empty(); !empty {
+			lastSeen = time.Now()
+		} else if certain || time.Since(lastSeen) > exitTimeout {
+			break
+		}
 		t.killed = true
 		again()
 		time.Sleep(backoff.Next()) // poll, because these processes need not be children of this one

@@ -20,6 +20,15 @@ func statFields(pid int) []string {
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // skip the command name, which may contain spaces and parentheses
 }
 
+// Process flags from the kernel's sched.h.
+const pfExiting, pfKernelThread = 0x4, 0x200000
+
+// hasFlag reports whether the result of statFields has any of the process flags in mask.
+func hasFlag(fields []string, mask uint64) bool {
+	flags, err := strconv.ParseUint(fields[6], 10, 32)
+	return err == nil && flags&mask != 0
+}
+
 func processOf(pid int) (p Process, ok bool) {
 	f := statFields(pid)
 	if len(f) < 20 {
@@ -29,6 +38,7 @@ func processOf(pid int) (p Process, ok bool) {
 	p.Parent, err1 = strconv.Atoi(f[1])
 	p.Started, err2 = strconv.ParseUint(f[19], 10, 64)
 	p.Ended = f[0] == "Z" || f[0] == "X"
+	p.Exiting = hasFlag(f, pfExiting)
 	return p, err1 == nil && err2 == nil
 }
 
@@ -82,14 +92,12 @@ func readAtOnce(path string) ([]byte, error) {
 
 // expectsEnviron reports whether a process has a non-empty environment, or is in exec and may get one.
 func expectsEnviron(pid int) bool {
-	const exiting, kernelThread = 0x4, 0x200000 // PF_EXITING, PF_KTHREAD
 	f := statFields(pid)
 	if len(f) < 49 {
 		return false
 	}
-	flags, err := strconv.ParseUint(f[6], 10, 32)
 	startCode, envStart, envEnd := f[23], f[47], f[48] // exec sets startCode last
-	return err == nil && flags&(exiting|kernelThread) == 0 && (startCode == "0" || envStart != envEnd)
+	return !hasFlag(f, pfExiting|pfKernelThread) && (startCode == "0" || envStart != envEnd)
 }
 
 func awaitExit(pid int) {
