@@ -60,8 +60,9 @@ func findUnwritable(dir string, depth int) string {
 	return ""
 }
 
-// protectedByWorker reports whether path is in the state directory of this account's worker, which keeps the inputs of
-// jobs read-only. entropy up puts that directory inside the control plane's data directory.
+// protectedByWorker reports whether path belongs to the current user and is in a worker's state directory. Such a path
+// may be read-only on purpose, because the worker protects the inputs of jobs. The command "entropy up" puts that
+// directory inside the control plane's data directory.
 func protectedByWorker(path string) bool {
 	return filepath.Base(filepath.Dir(path)) == "worker-state" && ownerOf(path) == account(os.Geteuid())
 }
@@ -70,7 +71,7 @@ func protectedByWorker(path string) bool {
 func permissionError(dir, path string) error {
 	me, owner := account(os.Geteuid()), ownerOf(path)
 	if fi, err := os.Stat(path); err == nil && owner == me && fi.Mode()&0o200 == 0 {
-		// The hint covers the whole directory, because SQLite gives its sidecar files the database's mode.
+		// The hint covers the whole directory, because SQLite gives its -wal and -shm files the database's mode.
 		return entropy.Errorf(entropy.CodeInvalid, "%s cannot be written: it is read-only", path).WithHint("chmod u+w %s/*", filepath.Dir(path))
 	}
 	e := entropy.Errorf(entropy.CodeInvalid, "%s cannot be written: it belongs to %s, and this process runs as %s", path, owner, me)

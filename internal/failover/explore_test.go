@@ -11,11 +11,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// The explorer visits every state of two planes and a witness, by the rules of this package.
-// Any state that a plane or the witness ever had may be delivered at any later time, any number
-// of times, or never. That covers loss, delay, partitions, frozen hosts and every timeout. Each
-// step flushes one thing, so a crash between two steps is covered too. So is a plane that cannot
-// write: it takes no step. With disks set, one plane's copy may also be damaged or rolled back.
+// The explorer is a model checker: it visits every state that two control planes and a witness can reach under the
+// rules of this package. Any state that a plane or the witness ever had may be delivered at any later time, any number
+// of times, or never. That covers loss, delay, partitions, frozen hosts and every timeout. Each step makes one durable
+// write, so crashes between steps are covered too. A plane that cannot write is simply one that takes no step. If
+// explorer.disks is set, one plane's data may also be damaged or rolled back.
 
 // host models a control plane and its journal, which is a set of commits.
 type host struct {
@@ -23,11 +23,11 @@ type host struct {
 	log     uint8
 	pending uint8 // the commit that has not been acknowledged to the client yet
 	stale   bool  // the pending commit arrived after the other plane took over
-	ready   bool  // the pending commit has passed the barrier
+	ready   bool  // the pending commit may be acknowledged: the standby has confirmed it, or the plane is alone
 
 	damaged bool  // the plane's data is corrupt
 	cold    bool  // it has not replicated since it was rolled back
-	kept    uint8 // commits that it set aside
+	kept    uint8 // commits saved in a separate copy before replication overwrote them
 }
 
 // message is a past state of a plane, together with its journal at that time.
@@ -48,7 +48,7 @@ type world struct {
 	wiped   bool
 
 	struck, rolledBack bool
-	mark               Mark  // the mark that the witness has recorded
+	mark               Mark  // the position that the witness knows both planes to have reached
 	marked             uint8 // the acknowledged commits that mark covers
 }
 
@@ -101,7 +101,7 @@ func (e *explorer) visit(w world) {
 	}
 	for x, h := range w.hosts {
 		said := h.State
-		said.Followed = false // the leader reads the current value
+		said.Followed = false // not needed in messages: the method deliver reads the follower's current value
 		sent := []rune(intern(&e.messages, w.sent[x], message{said, h.log, h.damaged, h.cold}))
 		// Drop messages that are two pairings old. Pairing numbers only rise, so they act like messages that are one pairing old.
 		w.sent[x] = string(slices.DeleteFunc(sent, func(i rune) bool { return e.messages[i].N+1 < min(w.hosts[0].N, w.hosts[1].N) }))
@@ -168,7 +168,8 @@ func (h host) holds() uint8 {
 
 func (h host) history() History { return History{Epoch: 1, Seq: uint64(bits.OnesCount8(h.log))} }
 
-// strike damages a plane of a ready pair, or restarts it from any earlier paired state.
+// strike injects a disk fault into plane x, once both planes are in the same pairing. It explores corrupt data, and a
+// rollback to each earlier state in which the plane was paired.
 func (e *explorer) strike(w world, x int) {
 	a, b := w.hosts[0], w.hosts[1]
 	if !e.disks || w.struck || !a.Confirmed(b.State) && !b.Confirmed(a.State) {

@@ -28,7 +28,7 @@ type State struct {
 	Role     Role   `json:"role"`
 	Partner  string `json:"partner,omitempty"`  // the partner's ID
 	Witness  string `json:"witness,omitempty"`  // the witness's ID for pairing N; "" if there is none
-	Takeover bool   `json:"takeover,omitempty"` // the plane must start a new generation before it serves
+	Takeover bool   `json:"takeover,omitempty"` // the plane must promote its data directory before it serves
 	Forced   int64  `json:"forced,omitempty"`   // when an operator forced a promotion, in Unix milliseconds
 	Followed bool   `json:"followed,omitempty"` // since pairing N, the plane has stored a round from a partner in role Alone
 }
@@ -97,8 +97,8 @@ func (s State) Pair(witness string) State {
 	return s
 }
 
-// StepOut gives up the plane's right to serve. Once the partner learns of this, it continues alone without asking
-// the witness.
+// StepOut returns the state after the plane gives up its right to serve. Once the partner learns of this, the partner
+// continues alone without asking the witness.
 func (s State) StepOut() State {
 	if s.Paired() || s.Role == Alone {
 		return s.in(Behind)
@@ -107,7 +107,8 @@ func (s State) StepOut() State {
 }
 
 // Replace lets a standby take over from an unhealthy primary, which may be unable to record that it gave up its role.
-// It applies only to a pair without a witness, where it is safe because the primary cannot continue alone.
+// Replace applies only to a pair without a witness. There it is safe, because no witness can allow the primary to
+// continue alone at the same time.
 func (s State) Replace() State {
 	if s.Role == Standby && s.Witness == "" {
 		return s.alone()
@@ -115,8 +116,9 @@ func (s State) Replace() State {
 	return s
 }
 
-// Force returns the state after a forced promotion. If the plane is paired without a witness, its partner cannot
-// have continued alone by itself, so the pair survives. If both planes are forced, the later promotion wins.
+// Force returns the state after an operator forces a promotion at time now, in Unix milliseconds. Normally the plane
+// leaves the pair. If it is paired without a witness, the pair survives, because no witness can have allowed the
+// partner to continue alone. If both planes are forced, the later promotion wins.
 func (s State) Force(now int64) State {
 	switch {
 	case s.Role == Alone || s.Role == Left:
@@ -151,7 +153,8 @@ type Grant struct {
 	Plane   string `json:"plane,omitempty"`
 }
 
-// Decide returns the witness's record after a claim. Each pairing is granted at most once.
+// Decide returns the witness's record after claim c. For each pairing, at most one plane is granted the right to
+// continue alone.
 func (g Grant) Decide(c Claim) Grant {
 	if c.Witness == g.Witness && c.N > g.N {
 		g.N, g.Plane = c.N, c.Plane
@@ -169,5 +172,5 @@ func (s State) Granted(g Grant) State {
 	case s.Role == Standby:
 		return s.in(Behind)
 	}
-	return s // the standby may still step out before it learns of its grant
+	return s // the standby won the grant, but may still give up its role before it learns that
 }

@@ -27,8 +27,8 @@ func (m Mark) Lacks(o Mark) bool {
 	return m.N < o.N || m.N == o.N && (m.Seq < o.Seq || m.Rows < o.Rows)
 }
 
-// Compare checks the plane's history h against the witness's mark and returns the new state. A paired plane that lacks
-// acknowledged data gives up its right to serve.
+// Compare checks the plane's history h against acked, the position that the witness knows both planes to have reached,
+// and returns the new state. A paired plane that lacks acknowledged data gives up its right to serve.
 func (s State) Compare(h History, acked Mark) State {
 	if s.Paired() && h.Epoch != 0 && h.In(s.N).Lacks(acked) {
 		return s.StepOut()
@@ -36,9 +36,10 @@ func (s State) Compare(h History, acked Mark) State {
 	return s
 }
 
-// MayDiscard reports whether the partner, in state p, may discard data that this leader lacks. It may discard only
-// the unacknowledged tail of their last pairing, and only if this plane was current when it left that pairing,
-// meaning that it had not restarted since the planes last replicated.
+// MayDiscard reports whether the partner, in state p, may discard data that this leader lacks. The partner may discard
+// only the final, unacknowledged writes of their last pairing, and only if this plane was up to date when it left that
+// pairing. The parameter current says whether it was, meaning that it had not restarted since the planes last
+// replicated.
 func (s State) MayDiscard(p State, current bool) bool {
 	return s.Role == Alone && current && p.N == s.N && !p.Followed
 }

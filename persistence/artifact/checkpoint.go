@@ -133,9 +133,9 @@ func (s *Store) CheckpointRoom(n int64) error {
 	return nil
 }
 
-// PruneCheckpoints removes every part of a job that the manifests in keep do not reference, or all parts if keep
-// is empty. The caller must ensure that the job is not committing a checkpoint. A damaged manifest protects no
-// packs, because nothing can be restored from it.
+// PruneCheckpoints removes a job's checkpoint files, except for the manifests listed in keep and the data files (packs)
+// that they reference. If keep is empty, it removes all of them. The caller must ensure that the job is not committing
+// a checkpoint. Packs that only a damaged manifest references are removed, because that checkpoint cannot be restored.
 func (s *Store) PruneCheckpoints(job entropy.JobID, keep []entropy.CheckpointPart) error {
 	if err := entropy.ValidateID("job id", string(job)); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (s *Store) neededParts(job entropy.JobID, keep []entropy.CheckpointPart) (m
 	return needed, nil
 }
 
-// CheckpointJobs returns the jobs that have parts stored, in order.
+// CheckpointJobs returns the sorted IDs of the jobs that have checkpoint files.
 func (s *Store) CheckpointJobs() ([]entropy.JobID, error) {
 	dirs, err := os.ReadDir(s.path(checkpointDir))
 	if err != nil {

@@ -104,8 +104,8 @@ func TestCheckpointHostileNames(t *testing.T) {
 	wantCode(t, s.PutCheckpoint(t.Context(), "j", entropy.CheckpointPart{SHA256: good.SHA256, Size: -1}, nil), entropy.CodeInvalid)
 }
 
-// proves H-10: pruning removes exactly the parts that the kept manifests do not reference. A damaged manifest protects
-// no parts, and keeping no manifest removes the job's directory.
+// proves H-10: pruning removes exactly the parts that the kept manifests do not reference. Parts that only a damaged
+// manifest references are removed too, and keeping no manifest removes the job's directory.
 func TestPruneCheckpoints(t *testing.T) {
 	s := newStore(t, func(c *Config) { c.Reserve = -1 })
 	a, b, c, abandoned := noise(1, 9), noise(2, 9), noise(3, 9), noise(4, 9)

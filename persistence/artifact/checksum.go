@@ -11,7 +11,7 @@ import (
 )
 
 // A log grows while its job runs, so its checksum is computed once it has stopped changing. One table holds the
-// checksums of both packed logs and large log files.
+// checksums of all logs, whether they are stored in the database or in files of their own.
 
 const checksumTable = `CREATE TABLE IF NOT EXISTS checksum(
 	assignment TEXT NOT NULL, stream TEXT NOT NULL,

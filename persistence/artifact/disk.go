@@ -107,8 +107,8 @@ func (d *dirSync) wait(b *syncBatch) error {
 	return b.err
 }
 
-// run closes the batch and syncs it. Any failure other than a full disk is permanent, because a second fsync may
-// report success for data that the kernel has dropped.
+// run syncs the directories of b; later callers start a new batch. After any failure other than a full disk, all later
+// batches fail too, because a second fsync may report success for data that the kernel has dropped.
 func (d *dirSync) run(b *syncBatch) {
 	d.mu.Lock()
 	d.next = nil

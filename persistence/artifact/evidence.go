@@ -11,13 +11,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// minEvidence is the minimum size charged for an evidence file, in bytes, so that the size limit also limits the
-// number of files.
+// minEvidence is the minimum size, in bytes, that a file counts toward Config.MaxEvidence, the limit on unpublished
+// uploads kept for inspection. With this minimum, the size limit also limits the number of files.
 const minEvidence = 4 << 10
 
-// Discard aborts an assignment's uploads and moves its unpublished files, if any, to the evidence directory. The
-// oldest evidence is removed to stay within Config.MaxEvidence. A failure is logged, and the files then stay staged
-// until [Store.Sweep].
+// Discard aborts an assignment's uploads and moves its unpublished files, if any, to the evidence directory, where an
+// operator can inspect them. The oldest files there are removed to stay within Config.MaxEvidence. A failure is logged,
+// and the files then stay staged until [Store.Sweep].
 func (s *Store) Discard(a entropy.AssignmentID) {
 	if entropy.ValidateID("assignment id", string(a)) != nil || s.enter() != nil {
 		return // an invalid ID has no files, and a closed store is swept after the next start
@@ -41,7 +41,7 @@ func (s *Store) Discard(a entropy.AssignmentID) {
 	}
 }
 
-// setAside moves an assignment's staged files to the evidence directory.
+// setAside moves an assignment's staged files to the evidence directory, which keeps them for inspection.
 func (s *Store) setAside(a entropy.AssignmentID) error {
 	from, to := s.path(stageDir, string(a)), s.path(evidenceDir, string(a))
 	if err := os.Remove(from); err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -77,9 +77,9 @@ func (s *Store) mergeInto(from, to string) error {
 	return os.Remove(from)
 }
 
-// Sweep removes evidence older than the given time, along with staged files that have not changed since then and
-// were never published or discarded. It returns the number of assignments cleared. If it removes a live
-// assignment's files, Publish reports them missing and the worker sends them again.
+// Sweep removes uploads that were never published: those that [Store.Discard] kept for inspection before olderThan, and
+// those that are still staged but have not changed since then. It returns the number of assignments cleared. If it
+// removes a live assignment's files, Publish reports them missing and the worker sends them again.
 func (s *Store) Sweep(olderThan time.Time) (removed int, err error) {
 	if err := s.enter(); err != nil {
 		return 0, err
@@ -145,7 +145,8 @@ func (s *Store) removeEvidence(items []evidenceItem) error {
 	return errors.Join(errs...)
 }
 
-// evidence tracks the size and age of the entries in the evidence directory.
+// evidence tracks the size and age of the unpublished uploads that are kept for inspection after their assignments have
+// ended.
 type evidence struct {
 	mu    sync.Mutex
 	bytes int64

@@ -24,8 +24,9 @@ type Absent struct {
 	dir string
 }
 
-// SortAbsent groups the given paths by owner. They are relative to dir, a store that another process may have open.
-// It omits files that exist, logs that were packed, and segments of a long log that newer segments have replaced.
+// SortAbsent groups the paths of missing files by owner. The paths are relative to dir, a store that another process
+// may have open. It omits files that do exist, logs that were moved into [PackedFile], and segments of a long log that
+// newer segments have replaced.
 func SortAbsent(dir string, paths []string) (a *Absent, err error) {
 	a = &Absent{Blobs: make(map[string]string), Logs: make(map[entropy.AssignmentID][]string), Checkpoints: make(map[entropy.JobID][]string), dir: dir}
 	db, err := openPackedReader(filepath.Join(dir, PackedFile))

@@ -6,8 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// ownerDir holds an empty marker file, owner/<tenant>/<sha256>, for each blob that a tenant has proved it has. The
-// markers are not synced: if one is lost, the tenant uploads the content again.
+// ownerDir holds an empty marker file, owner/<tenant>/<sha256>, which records that the tenant has proved that it
+// possesses the blob's content. The markers are not synced: if one is lost, the tenant uploads the content again.
 const ownerDir = "owner"
 
 // NoteOwner records that a tenant has the content with these hashes.

@@ -157,7 +157,7 @@ func (p *packed) remove(ids []entropy.AssignmentID) error {
 	return tx.Commit()
 }
 
-// ShrinkLogs returns the space freed by deleting packed logs to the file system.
+// ShrinkLogs shrinks [PackedFile], so that the file system regains the space of deleted logs.
 func (s *Store) ShrinkLogs(ctx context.Context) error {
 	err := sqlite3.Shrink(ctx, func(step func(*sql.DB) error) error {
 		if err := s.enter(); err != nil {
@@ -282,8 +282,8 @@ func (p *packing) readLog(ctx context.Context, l *idleLog) (err error) {
 	return nil
 }
 
-// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum and a new row, so damage
-// stays visible and a truncated file cannot overwrite a complete row.
+// storeLogs commits checksums and small logs. It replaces an existing checksum or row only if the log has grown. A
+// damaged log therefore keeps failing its original checksum, and a truncated file cannot overwrite a complete row.
 func storeLogs(db *sql.DB, logs []idleLog) error {
 	tx, err := db.Begin()
 	if err != nil {
@@ -322,8 +322,8 @@ func (p *packing) dropFile(l logSum) {
 	p.removed++
 }
 
-// unpack writes a packed log back to a file so that it can be appended to. The file takes precedence over the row,
-// so it must be synced, and is removed if that fails.
+// unpack copies a log from the database back to a file, so that it can be appended to. Readers prefer the file to the
+// database row, so an incomplete file would hide data. The file is therefore synced, and removed after any failure.
 func (s *Store) unpack(a entropy.AssignmentID, stream string) error {
 	data, ok, err := s.packed.read(a, stream)
 	if err != nil || !ok {

@@ -63,7 +63,7 @@ func (s *Store) plan(ctx context.Context, a entropy.AssignmentID, arts []entropy
 		}
 		from := s.path(stageDir, string(a), art.SHA256)
 		if ok {
-			os.Remove(from) // a duplicate; if removal fails, it is later kept as evidence
+			os.Remove(from) // the content is already stored; if removal fails, Discard or Sweep clears this duplicate
 			continue
 		}
 		if info, err := os.Stat(from); err != nil || info.Size() != art.Size {

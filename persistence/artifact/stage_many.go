@@ -88,8 +88,8 @@ func (s *Store) writeAll(st *staging, temp, dir string, contents map[string][]by
 	return files, missing
 }
 
-// writeSmall writes an artifact into temp and returns the open file. If the file is nil, the boolean reports whether
-// the artifact is already staged or stored.
+// writeSmall writes an artifact into the directory temp and returns the open file. If it returns no file, the boolean
+// is true if the artifact is already staged or stored, and false after a failure.
 func (s *Store) writeSmall(st *staging, temp, dir, sum string, content []byte) (f *os.File, there bool) {
 	size, h := int64(len(content)), sha256.New()
 	if h.Write(content); s.checkContent(sum, size) != nil || matches(h, sum) != nil {

@@ -243,7 +243,8 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-// proves W-7: unpublished files are kept as evidence until a sweep. At the size limit, the oldest are removed first.
+// proves W-7: a discarded assignment's unpublished files are kept for inspection until Sweep removes them. At the size
+// limit, the oldest are removed first.
 func TestEvidence(t *testing.T) {
 	s := newStore(t, func(c *Config) { c.MaxEvidence = 3 * minEvidence })
 	for i, a := range []entropy.AssignmentID{"a", "b", "c", "d"} {
@@ -255,7 +256,7 @@ func TestEvidence(t *testing.T) {
 	if got := files(t, s, evidenceDir); !slices.Equal(got, []string{at("b", 1), at("c", 2), at("d", 3)}) {
 		t.Fatalf("evidence: %v", got)
 	}
-	stage(t, s, "b", noise(9, 100)) // a late upload for an assignment whose files were already kept as evidence
+	stage(t, s, "b", noise(9, 100)) // a late upload for an assignment that was already discarded
 	s.Discard("b")
 	if got := files(t, s, evidenceDir); !slices.Equal(got, sorted(at("b", 1), at("b", 9), at("d", 3))) {
 		t.Fatalf("evidence after a second discard: %v", got)
@@ -309,7 +310,7 @@ func TestDiscardEndsUploads(t *testing.T) {
 	if got := files(t, s, evidenceDir); !slices.Equal(got, []string{"a/" + sumOf(p) + ".part"}) {
 		t.Fatalf("evidence: %v", got)
 	}
-	stage(t, s, "a", p) // the store accepts a new upload; fencing the assignment is up to the caller
+	stage(t, s, "a", p) // the store accepts a new upload; the caller must reject ended assignments
 }
 
 // Concurrent uploads, publishing, discarding, sweeping and closing never publish wrong content and never hang.

@@ -59,7 +59,8 @@ func (s *Store) release(a entropy.AssignmentID, st *staging) {
 	}
 }
 
-// emptied accounts for files that Publish has moved.
+// emptied updates a staging area's size and file count after Publish has moved files out of it, and marks it as
+// published.
 func (s *Store) emptied(a entropy.AssignmentID, st *staging, moves []move) {
 	for _, m := range moves {
 		st.free(m.size)

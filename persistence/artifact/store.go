@@ -19,7 +19,7 @@ const (
 	blobDir     = "blob"     // blob/<first digit>/<sha256>
 	tempDir     = "tmp"      // files being received; emptied by Open
 	stageDir    = "stage"    // stage/<assignment>/<sha256>, with ".part" until complete
-	evidenceDir = "evidence" // evidence/<assignment>/…, as it was staged
+	evidenceDir = "evidence" // evidence/<assignment>/…: unpublished uploads, kept for inspection
 	logDir      = "log"      // log/<digit>/<assignment>.<stream>
 	lockFile    = "lock"
 	digits      = "0123456789abcdef"

@@ -18,8 +18,8 @@ const (
 	trashDir  = "trash"  // trash/<sha256>
 )
 
-// Size returns the size of stored content, and whether it is stored. Unlike [Store.Has] it
-// does not count as a use.
+// Size returns the size of a blob, and whether it is stored. Unlike [Store.Has], it does not update the blob's
+// modification time, so it does not postpone the removal of an unused blob.
 func (s *Store) Size(sum string) (int64, bool) {
 	if !entropy.ValidSHA256(sum) {
 		return 0, false
@@ -126,12 +126,14 @@ func (s *Store) Trash(hashes []string) error {
 	return s.mark(s.path(trashDir), hashes...)
 }
 
-// EmptyTrash removes the blobs that were trashed, stored and last looked up before the given time. It first calls
-// spare, which must delete from the set any hashes still in use. Those blobs are kept and taken out of the trash.
+// EmptyTrash removes blobs that [Store.Trash] marked before the given time, unless they have been stored or looked up
+// since that time. It first passes their hashes to the callback spare, which must delete from the set any that are
+// still in use. Those blobs are kept and taken out of the trash.
 func (s *Store) EmptyTrash(before time.Time, spare func(unused map[string]bool) error) error {
 	unused, due := make(map[string]bool), make(map[string]bool)
 	err := s.eachMark(s.path(trashDir), func(sum string, made time.Time) (bool, error) {
-		// Skip blobs that are stored after this check: a job may be about to reference them, whatever their mtime.
+		// Only blobs that exist now are candidates. One that is stored later may be about to be used by a job, whatever
+		// its mtime.
 		_, stored := s.Size(sum)
 		if stored && made.Before(before) {
 			unused[sum], due[sum] = true, true

@@ -15,11 +15,11 @@ import (
 // Checks tells a [Ship] and a [Receiver] how to recognize damage in their own data directory, so
 // that it never replaces a good copy. Paths are relative to that directory. All fields are required.
 type Checks struct {
-	// Guarded reports whether a file's loss or damage matters.
+	// Guarded reports whether a file is important enough to be checked for loss and damage.
 	Guarded func(rel string) bool
 	// Verify reads a database or a guarded file, and returns an error if it is damaged.
 	Verify func(ctx context.Context, rel string) error
-	// Lost returns the files in gone that should still exist.
+	// Lost takes the paths of missing files, and returns those that should still exist.
 	Lost func(ctx context.Context, gone []string) ([]string, error)
 	// Damaged is called for a damaged or lost file. If replication can continue without the file, Damaged is called
 	// again in each round.
@@ -49,7 +49,8 @@ func (c *Checks) report(rel string, why error) error {
 	return damage{rel, why}
 }
 
-// verifyFile checks a guarded file. One that has been removed is not damaged.
+// verifyFile returns an error if the file rel in dir is damaged. A file that has been removed does not count as
+// damaged.
 func (c *Checks) verifyFile(ctx context.Context, dir, rel string) (err error) {
 	defer func() {
 		if errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
@@ -75,7 +76,7 @@ func (c *Checks) verifyFile(ctx context.Context, dir, rel string) (err error) {
 }
 
 const (
-	scrubRest  = 100 // a scrub sleeps this many times as long as it works, so it uses 1% of a CPU
+	scrubRest  = 100 // scrubFiles sleeps this many times as long as it works, so it uses 1% of a CPU
 	scrubPause = 5 * time.Second
 )
 

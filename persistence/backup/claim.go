@@ -105,7 +105,8 @@ func (c *Config) checkPaths() (warnings []string, err error) {
 	return warnings, nil
 }
 
-// contains reports whether a path is in the data directory, or in one of its linked folders.
+// contains reports whether a path is in the data directory. That includes its standard subdirectories, which may be
+// symbolic links to other places.
 func (c *Config) contains(path string) bool {
 	return inside(path, c.Dir) || slices.ContainsFunc(datadir.Folders, func(rel string) bool { return inside(path, filepath.Join(c.Dir, rel)) })
 }

@@ -85,7 +85,8 @@ func TestDamageIsNotSent(t *testing.T) {
 	}
 }
 
-// A restart does not trigger verification. A damaged standby is repaired only after the primary's database is verified.
+// Reconnecting does not trigger a full verification of the primary's database if commits account for all differing
+// pages. Damage on the standby does trigger one, before the primary's pages overwrite the standby's.
 func TestOnlyUnexplainedPagesAreVerified(t *testing.T) {
 	c := newChecked(t)
 	for range 2 {

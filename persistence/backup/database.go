@@ -279,8 +279,8 @@ func isSidecar(name string) bool {
 	return strings.HasSuffix(name, "-wal") || strings.HasSuffix(name, "-shm") || strings.HasSuffix(name, ".db"+rollbackSuffix)
 }
 
-// rollBack undoes a transaction that a crash left in a rollback journal. Until then, SQLite refuses
-// read-only connections. Its locks protect a transaction that is still running.
+// rollBack undoes a transaction that a crash left in a rollback journal. Until then, SQLite refuses read-only
+// connections. Calling it during a live transaction is safe, because SQLite's locks prevent the rollback.
 func rollBack(path string) error {
 	if _, err := os.Stat(path + rollbackSuffix); errors.Is(err, fs.ErrNotExist) {
 		return nil

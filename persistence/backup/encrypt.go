@@ -89,8 +89,8 @@ func newKey(file string, identity *age.X25519Identity) (*key, error) {
 	return &key{file, identity, hex.EncodeToString(derived[nameKeySize:]), names}, err
 }
 
-// encrypted is a target that stores each file as an age file. It also encrypts the names
-// of blobs, since a hash would confirm a guess at the content.
+// encrypted is a target that encrypts each file in the age format. It also encrypts the names of blobs: a name is the
+// content's hash, which would let anyone check a guess at the content.
 type encrypted struct {
 	target
 	key *key

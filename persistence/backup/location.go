@@ -44,8 +44,8 @@ func Absolute(place string) string {
 
 const defaultTimeout = 5 * time.Minute
 
-// formatTimeout limits the first request, for the small format file, so that a frozen
-// location is reported soon. It leaves a sleeping disk time to spin up.
+// formatTimeout limits the read of the small format file. That is the first request to a location, so one that hangs is
+// reported soon. The timeout is still long enough for a sleeping disk to spin up.
 const formatTimeout = 40 * time.Second
 
 // The formats of a location. Releases that know only plainFormat refuse an encrypted
@@ -65,7 +65,7 @@ type format struct {
 	inferred bool // the file is damaged, so these values were inferred from a backup
 }
 
-// storage is a location that may not contain backups yet.
+// storage provides access to a backup location, which may still be empty.
 type storage struct {
 	place string
 	raw   target // unencrypted access, for the format file and the locks

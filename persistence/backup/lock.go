@@ -58,7 +58,8 @@ func lineageOf(info Info) lineage {
 	return lineage{info.ClusterID, entropy.Generation(pos.Epoch)}
 }
 
-// replaces reports whether the data directory l has superseded the given one through a failover or restore.
+// replaces reports whether l has superseded old, an earlier data directory of the same cluster, through a failover or
+// restore.
 func (l lineage) replaces(old lineage) bool {
 	return l.Cluster == old.Cluster && l.Generation > old.Generation
 }
@@ -91,10 +92,10 @@ func (h *holder) expired(me *holder) bool {
 // lock is the exclusive right to change a location. It needs no conditional write: each
 // contender writes a file of its own, then lists the folder, and yields if another is live.
 //
-// Clocks decide only when a lock is broken, not whether its holder may go on. A contender
-// removes an expired file before it proceeds, and the holder confirms that its file exists
-// before it publishes or removes anything. So a wrong clock can fail a backup, but no more.
-// For the same reason, a control plane may break the lock of one that it has replaced, dead or not.
+// Safety does not depend on clocks, which only decide when a lock counts as expired. A contender removes an expired
+// lock file before it proceeds, and the holder confirms that its own file exists before it publishes or removes
+// anything. So a wrong clock can at worst make a backup fail. For the same reason, a control plane may safely break the
+// lock of the control plane that it replaced, even if that one is still running.
 type lock struct {
 	in   target
 	now  func() time.Time
@@ -132,8 +133,8 @@ func withLock(ctx context.Context, s *storage, of lineage, now func() time.Time,
 	return err
 }
 
-// acquire takes the lock. Of contenders that start together, the one with the lowest ID waits
-// for the others to yield, but not forever: one may have crashed.
+// acquire takes the lock. If several processes try at once, the one with the lowest ID waits for the others to give up.
+// That wait is limited, because one of the others may have crashed.
 func (l *lock) acquire(ctx context.Context, place string) error {
 	const tries, pause = 600, 50 * time.Millisecond
 	l.me.Waiting = true

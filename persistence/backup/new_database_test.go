@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// newOutput opens a database in the store that is not in WAL mode yet, and never waits for a lock.
+// newOutput opens store/output.db in dir and runs the statements on it. The database is not in WAL mode yet, and the
+// connection fails instead of waiting for a lock.
 func (r *replica) newOutput(dir, statements string) *sql.DB {
 	r.must(os.MkdirAll(dir+"/store", 0o700))
 	db, err := sql.Open("sqlite3", "file:"+dir+"/store/output.db?_busy_timeout=0")
@@ -30,7 +31,7 @@ func (r *replica) hasOutput(want int) {
 	}
 }
 
-// proves P-7: a round that finds a database before it is in WAL mode does not lock out its owner.
+// proves P-7: replicating a new database that is not in WAL mode yet does not block writes to it.
 func TestNewDatabaseStaysWritable(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)

@@ -24,7 +24,7 @@ func pageSize(header []byte) int64 { return int64(max(512, binary.BigEndian.Uint
 type pageSums struct {
 	page int64  // the page size in bytes
 	sums []byte // pageSum bytes per page; zeros if unknown
-	next int64  // the offset at which the scrub continues
+	next int64  // the offset of the next page that the method scrub will verify
 }
 
 // at returns the checksum of the page at offset off, or nil if there is none.
@@ -59,13 +59,14 @@ func (p *pageSums) check(db io.ReaderAt, buf []byte, off int64) error {
 	return nil
 }
 
-// Both sides of a stream check scrubBytes of each database in each scrubInterval.
+// During replication, both the primary and the standby verify scrubBytes of each database per scrubInterval.
 const (
 	scrubBytes    = 1 << 20
 	scrubInterval = time.Second
 )
 
-// scrub checks the next pages, at most limit bytes.
+// scrub verifies the checksums of up to limit bytes of pages. It continues where the previous call stopped, and starts
+// over after the last page.
 func (p *pageSums) scrub(db io.ReaderAt, limit int64) error {
 	if p.at(p.next) == nil {
 		p.next = 0

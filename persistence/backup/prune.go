@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// prune keeps the newest keep backups (all, if keep is 0), and removes the others and any unreferenced blobs. A
-// backup with a damaged list does not count toward keep. While it remains, no blobs are removed, because its
-// references are unknown.
+// prune removes old backups and unreferenced blobs. keep is the number of newest backups to retain; 0 retains all. A
+// backup whose file list is damaged does not count toward that number. While such a backup remains, no blobs are
+// removed, because it is unknown which ones it needs.
 func prune(ctx context.Context, t target, l *lock, keep int) (removed int, err error) {
 	names, err := lists(ctx, t)
 	if err != nil {

@@ -30,8 +30,8 @@ type Receiver struct {
 	Dir    string
 	Accept func(Commit) error // called before a commit is stored; may be nil
 	Stored func(Commit) error // called once a commit is durable
-	// Lazy leaves commits in the standby's log for up to a second, which saves most of their
-	// flushes. [Recover] and [Settle] apply the log.
+	// Lazy leaves commits in the standby's redo log for up to a second before it applies them to the databases, which
+	// saves most fsyncs. [Recover] and [Settle] apply whatever is left in the log.
 	Lazy bool
 	// Checks, if set, makes the receiver audit its copy and stop when it finds damage. Have and Pages must then be those
 	// that the [Ship] was given.
@@ -204,7 +204,8 @@ func (s *Receiver) flushFiles() error {
 	return nil
 }
 
-// publish syncs the files in temps and others, and then durably renames the temporary files into place.
+// publish durably renames temporary files into place; temps maps each final path to its temporary path. It first syncs
+// the temporary files and the additional paths listed in others.
 func (s *Receiver) publish(temps map[string]string, others []string) error {
 	if err := s.sync(slices.AppendSeq(others, maps.Values(temps))); err != nil {
 		return err
@@ -252,10 +253,10 @@ func (s *Receiver) sync(paths []string) error {
 // noteInterval is how often an idle standby updates the time in its state file.
 const noteInterval = 2 * time.Second
 
-// lazyBytes limits the size of a lazy standby's redo log, and thus the pause needed to apply it.
+// lazyBytes limits the size of the redo log when Receiver.Lazy is set, and thus the pause needed to apply the log.
 const lazyBytes = 8 << 20
 
-// commit stores a round: files, then databases, then deletions.
+// commit makes everything received since the previous commit durable: first files, then databases, then deletions.
 func (s *Receiver) commit(ctx context.Context, c Commit) error {
 	if s.Accept != nil {
 		if err := s.Accept(c); err != nil {
@@ -322,8 +323,8 @@ func (s *Receiver) apply(c Commit) error {
 	return s.log.reset()
 }
 
-// noteDatabases updates the file that lists the databases that the standby must have. A database that was lost during
-// the stream stays listed.
+// noteDatabases updates the on-disk list of the databases that the standby needs in order to take over. A database that
+// disappears locally during replication stays on the list, so that its loss is detected.
 func (s *Receiver) noteDatabases() error {
 	if s.databases == nil {
 		s.databases = make(map[string]bool)

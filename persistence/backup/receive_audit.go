@@ -13,8 +13,8 @@ import (
 // inventory describes the expected contents of a standby's directory.
 type inventory struct {
 	pages   map[string]*pageSums
-	sizes   map[string]int64 // the sizes of the guarded files
-	found   chan damage      // damage found by the scrub
+	sizes   map[string]int64 // the sizes of the files that Checks.Guarded selects
+	found   chan damage      // damage found in the background by Checks.scrubFiles
 	audited time.Time
 }
 
@@ -107,7 +107,8 @@ func (s *Receiver) scrubPages(limit int64) error {
 // lastScrubBytes is the number of bytes checked in each database when a stream ends.
 const lastScrubBytes = 16 << 20
 
-// lastScrub checks the databases once more, because a takeover may follow the end of a stream.
+// lastScrub verifies database pages once more when the replication stream ends, because the standby may be about to
+// take over.
 func (s *Receiver) lastScrub() error {
 	if s.Checks == nil || !s.betweenRounds { // in the middle of a round, the inventory is ahead of the files
 		return nil

@@ -10,9 +10,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// epochFolder has one file for each restore from a location, named after the restored
-// journal's first epoch. Workers that followed one restore accept the next only if its
-// generation is higher, and the backup alone cannot tell which generations are taken.
+// epochFolder has one file for each restore from a location, named after the restored journal's first epoch. Each
+// restore must use a higher generation (see [entropy.Generation]) than earlier ones, or workers that connected to an
+// earlier restored control plane reject it. A backup does not show which generations later restores have used, so these
+// files record them.
 const epochFolder = "restored"
 
 // newestEpoch returns the epoch of the newest backup whose list is intact, or 0.

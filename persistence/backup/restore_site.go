@@ -51,8 +51,9 @@ func openSite(dir string) (*site, error) {
 	return s, nil
 }
 
-// mark writes the placeholder and then clears the rest of the directory, so that restored files never exist without
-// it. An existing placeholder is not rewritten, because the disk may be full.
+// mark writes a placeholder in place of the journal, which stops a control plane from starting, and then clears the
+// rest of the directory. In this order, partly restored files never exist without the placeholder. An existing
+// placeholder is not rewritten, because the disk may be full.
 func (s *site) mark() error {
 	path := s.lock.Join(journalFile)
 	if _, err := os.Stat(path); err != nil {

@@ -122,7 +122,7 @@ func TestRoundHasItsFiles(t *testing.T) {
 	}
 }
 
-// proves P-7: no round stalls for a large file, a long write-ahead log or a new connection.
+// proves P-7: each replication round stays small, even with a large file, a long write-ahead log or a new connection.
 func TestRoundsStaySmall(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)
@@ -168,8 +168,8 @@ func TestRoundsStaySmall(t *testing.T) {
 	r.has("store/blob/large", "again")
 }
 
-// proves P-7: whatever a power cut leaves of an unflushed round, the standby has all confirmed
-// rounds and an intact journal.
+// proves P-7: a power cut may tear the replication round that the standby is writing. The standby still has all the
+// rounds that it confirmed, and an intact journal.
 func TestTornStandbyLog(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)

@@ -74,11 +74,11 @@ type Ship struct {
 
 	w              *bufio.Writer
 	have           map[string]Stamp  // the plain files that the standby has now
-	tails          map[string]*tail  // by path
+	tails          map[string]*tail  // the replication state of each database, by path
 	watcher        *dirwatch.Watcher // if nil, each round lists the directory
-	firstRoundDone bool              // the first round is done; that round resends changed logs in full, in case a power cut damaged them
+	firstRoundDone bool              // until this is set, changed job logs are resent in full, in case a power cut damaged them
 	scanned        bool              // the directory was listed once
-	changed        map[string]bool   // files to examine; true means known to be written, even if the stamp is unchanged
+	changed        map[string]bool   // files to examine; true means known to be written, even if size and mtime are unchanged
 	walk           time.Duration     // how long the last listing took, if there is no watcher
 
 	guard      guard
@@ -149,7 +149,7 @@ func (s *Ship) Close() (err error) {
 func (s *Ship) Round(ctx context.Context, note string) error {
 	now := s.Now().UTC()
 	commit := Commit{Position: s.Position(), At: now, FilesAt: now, Note: note}
-	gone, err := s.removed() // list these first, so that this round's journal no longer references them
+	gone, err := s.removed() // list deletions before reading the journal, so that the journal sent no longer references those files
 	if err != nil {
 		return err
 	}

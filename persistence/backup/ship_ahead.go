@@ -18,7 +18,7 @@ func (t *transfer) end() {
 	close(t.done)
 }
 
-// One round carries between leastAhead and aheadBytes of large files.
+// These are the bounds on the number of bytes of large files that one replication round may carry.
 const (
 	leastAhead = 64 << 10
 	aheadBytes = 4 << 20

@@ -7,8 +7,9 @@ import (
 	"errors"
 )
 
-// compare sends the pages that differ from the standby's, or all pages if the standby has no copy. Unless the
-// write-ahead log explains every difference, the database must pass verification first.
+// compare sends the pages that differ from the standby's, or all pages if the standby has no copy. A difference could
+// be local damage, which must not overwrite a good copy. So in the first round the database must pass verification,
+// unless commits in the write-ahead log account for every difference and s.Suspect is false.
 func (s *Ship) compare(ctx context.Context, t *tail, path, rel string) error {
 	theirs := &pageSums{sums: s.Pages[rel]}
 	delete(s.Pages, rel)
@@ -89,8 +90,9 @@ func (t *tail) differences(theirs *pageSums) (differ []int64) {
 	return differ
 }
 
-// explains reports whether every differing page is accounted for by commits in the write-ahead log that changed it
-// from the standby's version. The log has checksums, so such differences are not damage.
+// explains reports whether ordinary commits account for all the pages at the offsets in differ. For each page, the
+// write-ahead log must hold the current version, and the standby's version must be in the main file or earlier in the
+// log. The log has checksums, so such differences are not damage.
 func (t *tail) explains(differ []int64, theirs *pageSums) bool {
 	frame := make([]byte, frameHead+t.page)
 	open := make(map[int64]bool)

@@ -125,8 +125,8 @@ func checkpoint(ctx context.Context, path, mode string) error {
 	return errors.Join(err, conn.Close())
 }
 
-// advance moves the snapshot to the newest commit, and returns the pages that have changed. It
-// checks their previous versions, because SQLite copies damage in a page into its next version.
+// advance moves the snapshot to the newest commit, and returns the numbers of the pages that have changed. It verifies
+// the previous version of each, because SQLite builds the new version from the old one and would carry any damage over.
 func (t *tail) advance(ctx context.Context, path string) (changed []uint32, err error) {
 	before, spare := t.database, t.spare
 	t.spare = nil

@@ -101,7 +101,8 @@ func (s *Ship) removed() (gone []string, err error) {
 	return gone, err
 }
 
-// expand replaces the entry in s.changed for a directory that was moved away with entries for the files that it contained.
+// expand handles a directory that was moved away. In s.changed, it replaces the directory with the files that it
+// contained.
 func (s *Ship) expand(dir string) {
 	delete(s.changed, dir)
 	for rel := range s.have {
@@ -111,8 +112,8 @@ func (s *Ship) expand(dir string) {
 	}
 }
 
-// sendFiles sends the changes to everything except the main databases. A missing file stays in s.changed, because this
-// round's journal may still reference it.
+// sendFiles sends the changes to everything except the journal and the databases beside it. A file that has just
+// disappeared stays in s.changed until the next round, because the journal sent in this round may still reference it.
 func (s *Ship) sendFiles(ctx context.Context, conf *Config, gone []string) error {
 	if err := s.collectChanges(); err != nil {
 		return err

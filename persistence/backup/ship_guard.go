@@ -15,12 +15,12 @@ import (
 type guard struct {
 	ctx      context.Context // the context of background work
 	stop     context.CancelFunc
-	found    chan damage      // damage found by the scrub
-	scrubbed time.Time        // when the databases were last scrubbed
+	found    chan damage      // damage found in the background by Checks.scrubFiles
+	scrubbed time.Time        // when database pages were last verified
 	asked    time.Time        // when the missing files were last passed to Checks.Lost
 	withheld map[string]error // damaged or lost files that are not replicated, so the standby keeps its copy
-	removed  map[string]bool  // guarded files whose removal is not confirmed yet
-	verdict  chan verdict     // nil unless a removal is being confirmed
+	removed  map[string]bool  // missing files that Checks.Lost has yet to classify as lost or deleted on purpose
+	verdict  chan verdict     // delivers the result of a background call to Checks.Lost; nil if none is pending
 }
 
 // verdict is the result of [Checks.Lost].
@@ -63,8 +63,10 @@ func (s *Ship) keepAlive(ctx context.Context, work func(context.Context) error) 
 // disappear in that time, which ends the stream before the standby deletes anything.
 const removalDelay = 2 * time.Second
 
-// confirmRemovals takes newly removed files, and returns those that the standby may remove now.
-// The confirmation may read the whole journal, so only the first round waits for it.
+// confirmRemovals takes the files that have just disappeared, and returns the files that the standby may now delete. A
+// file that Checks.Guarded selects is returned only once Checks.Lost has confirmed that it is no longer needed. That
+// check may read the whole journal, so after the first round it runs in the background and a later call returns its
+// result.
 func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []string, err error) {
 	g := &s.guard
 	for _, rel := range gone {
@@ -119,14 +121,15 @@ func (s *Ship) confirmRemovals(ctx context.Context, gone []string) (confirmed []
 	return confirmed, v.err
 }
 
-// ignores reports whether err is a permission error for an unguarded file. The control plane cannot use such a file
-// either, so it need not be replicated.
+// ignores reports whether err is a permission error for a file that Checks.Guarded considers unimportant. The control
+// plane cannot use such a file either, so it need not be replicated.
 func (s *Ship) ignores(rel string, err error) bool {
 	return errors.Is(err, fs.ErrPermission) && s.Checks != nil && !s.Checks.Guarded(rel)
 }
 
-// maySend reports whether a plain file is intact. It returns an error for a damaged key that the standby lacks,
-// because a copy without the key is useless.
+// maySend reports whether a plain file may be replicated, which a file found damaged may not. If the damaged file is
+// one such as an encryption key and the standby has no copy, maySend returns an error, because the standby would be
+// useless without it.
 func (s *Ship) maySend(ctx context.Context, rel string) (bool, error) {
 	g := &s.guard
 	_, theirs := s.have[rel]

@@ -26,8 +26,9 @@ func readIndex(shm *os.File) walIndex {
 
 func (t *tail) frameEnd(frames int64) int64 { return walHead + frames*(frameHead+t.page) }
 
-// checkLog detects a damaged WAL by comparing the scan's result with the WAL index read before the scan. The scan
-// stops at a damaged frame, whereas SQLite keeps committing after it.
+// checkLog detects a damaged WAL. The snapshot's scan of the WAL stops at a damaged frame, whereas SQLite keeps
+// committing after it. So the WAL is damaged if the scan found fewer frames than SQLite's WAL index listed. The caller
+// must have read that index before the scan.
 func (t *tail) checkLog(before walIndex) error {
 	if before.frames == 0 {
 		return nil

@@ -50,7 +50,8 @@ func ReadState(dir string) (*State, error) {
 	return s, err
 }
 
-// Stamps returns the stamps of a standby's files other than databases, so that those files are not sent again.
+// Stamps returns the size and modification time of each of a standby's files other than databases, so that the primary
+// does not send those files again.
 func Stamps(dir string) (all []Stamp, err error) {
 	err = datadir.Walk(dir, func(rel string, e fs.DirEntry, err error) error {
 		own := strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile

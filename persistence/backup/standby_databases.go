@@ -10,8 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// standbyDatabases is the file that lists the databases that a standby must have to take over. A control plane would
-// replace a lost database with an empty one. Earlier releases write no list.
+// standbyDatabases names the file that lists the databases a standby needs in order to take over. Without the list, a
+// lost database would go unnoticed, because the control plane would create an empty one. Earlier releases write no
+// list.
 const standbyDatabases = "standby.databases"
 
 // listDatabases adds the databases in dir to the set known, removes the deleted paths from it, and writes the result

@@ -159,13 +159,15 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
-	// A process that has already broken the lock may have removed this backup's blobs. One that breaks it later will see the backup's list.
+	// Check the lock once more. If another process broke it before this backup's file list was published, that process
+	// may have removed the backup's blobs as unreferenced. A process that breaks it from now on sees the list and keeps
+	// them.
 	if err := l.confirm(ctx); err != nil {
 		return err
 	}
 	r.Verified = true
-	if conf.Keep > 0 { // unlisted blobs may belong to a running backup by release 0.2.0, which takes no lock
-		if r.Removed, err = prune(ctx, t, l, conf.Keep); err != nil { // only a warning: a retry would rotate out one more backup
+	if conf.Keep > 0 { // with Keep 0, spare even unlisted blobs: release 0.2.0 takes no lock and may be writing them
+		if r.Removed, err = prune(ctx, t, l, conf.Keep); err != nil { // only warn: retrying the backup would push out another old one
 			if ctx.Err() == nil {
 				r.NotRotated = err.Error()
 			}
@@ -312,8 +314,8 @@ func (w *backupRun) store() error {
 	return w.to.settle(w.ctx)
 }
 
-// otherFiles returns the files other than the main databases. It lists the checkpoints that were pinned with the
-// journal's snapshot, not the current ones.
+// otherFiles returns the files other than the journal and the databases beside it. For job checkpoints it returns those
+// that were hard-linked when the journal was copied, because jobs may have replaced them since.
 func (w *backupRun) otherFiles() ([]string, error) {
 	files, links, err := w.conf.otherFiles()
 	for _, rel := range links {

@@ -50,8 +50,9 @@ func (w *backupRun) file(rel string) error {
 	return w.pieces(e, f, filePiece)
 }
 
-// reuse adds the previous backup's copy of an unchanged or corrupted file to the new backup, if that copy is intact.
-// It reports whether the file needs no further handling.
+// reuse avoids storing a file that is unchanged, or that is corrupt in the data directory. It lists the previous
+// backup's copy instead, if that copy is intact. A corrupt file without such a copy is recorded as omitted. reuse
+// reports whether the file needs no further handling.
 func (w *backupRun) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
 	bad, err := hashMismatch(w.ctx, e.Path, f, e.Size)
 	if err != nil {
@@ -75,8 +76,8 @@ func (w *backupRun) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
 	return false, nil
 }
 
-// storeJournal backs up the journal. It pins the checkpoints both before and after taking the snapshot, so that the
-// backup has all those that the snapshot references.
+// storeJournal backs up a snapshot of the journal. Running jobs keep replacing their checkpoint files, so it hard-links
+// those files both before and after taking the snapshot. The backup then has all those that the snapshot references.
 func (w *backupRun) storeJournal(name string) (err error) {
 	if err := w.scratch.pinCheckpoints(); err != nil {
 		return err
@@ -133,7 +134,8 @@ func (w *backupRun) pieces(e *entry, r io.ReaderAt, size int64) error {
 	return w.addEntry(e)
 }
 
-// addToPack appends a file to the pack. The file is listed when flush stores the pack.
+// addToPack appends a small file to w.pack, a buffer of files that will share one blob. The file is added to the
+// backup's list when flush stores that blob.
 func (w *backupRun) addToPack(e *entry, f io.Reader) error {
 	off := len(w.pack)
 	b, err := io.ReadAll(io.LimitReader(f, e.Size)) // bytes appended since the Stat go into the next backup
@@ -153,7 +155,7 @@ func (w *backupRun) addToPack(e *entry, f io.Reader) error {
 	return nil
 }
 
-// flush stores the pack and adds its files to the list.
+// flush stores the buffered small files as one blob and adds them to the backup's list.
 func (w *backupRun) flush() error {
 	if len(w.waiting) == 0 {
 		return nil

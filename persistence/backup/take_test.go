@@ -18,7 +18,7 @@ func TestResultIsComparable(t *testing.T) {
 	}
 }
 
-// proves P-4: unreferenced pieces are removed only by a backup that has rotation enabled.
+// proves P-4: a backup removes unreferenced blobs only if Config.Keep limits the number of backups.
 func TestUnlistedPiecesStay(t *testing.T) {
 	t.Parallel()
 	dir, place, piece := dataDir(t), t.TempDir(), blobName(hashOf(nil))

@@ -408,7 +408,8 @@ func TestLeasesEndInRuns(t *testing.T) {
 	verified(t, j)
 }
 
-// proves H-2: AppendThen calls its callback once, after the taps, with the error that Append would return.
+// proves H-2: AppendThen calls its callback once, with the error that Append would return. The functions registered
+// with Tap run first.
 func TestAppendThen(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})

@@ -104,7 +104,8 @@ func (t *tx) updateJobs(nets []*netChange) error {
 	return nil
 }
 
-// continues reports whether n's row directly follows the row of the previous change, and changes in the same way.
+// continues reports whether one UPDATE can cover both n and the preceding change: their job rows must be adjacent and
+// change in the same way.
 func (n *netChange) continues(before *netChange) bool {
 	a, b := before.last.job, n.last.job
 	return n.last.no == before.last.no+1 && n.expected == before.expected &&

@@ -68,7 +68,7 @@ func (c *checkpointer) end() {
 	<-c.stopped
 }
 
-// autocheckpoint returns the pragma that configures the backstop.
+// autocheckpoint returns the pragma that makes a commit run a checkpoint itself once the WAL has grown too long.
 func autocheckpoint(cfg *Config) string {
 	return "wal_autocheckpoint=" + strconv.Itoa(backstop*cfg.checkpointPages)
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// clear removes the expired entities that have no events left: first the given units (groups that must be removed
-// together), in order, and then the jobs and actions whose last event was removed by an earlier cut.
+// clear removes the expired entities whose events have all been deleted. It first removes the given units, in order;
+// each is a group of entity numbers that must be removed together. It then removes the jobs and actions whose last
+// event was deleted by an earlier call to Cut.
 func (j *Journal) clear(ctx context.Context, c *Cut, units [][]int64, report *CutReport) error {
 	err := j.with(ctx, func(conn *conn) error {
 		return conn.each(ctx, "SELECT no FROM base", nil, func(row []driver.Value) error {
@@ -60,7 +61,8 @@ func (j *Journal) clearSome(ctx context.Context, c *Cut, numbers []int64, report
 	return retry.Sleep(ctx, time.Since(began))
 }
 
-// removePiece deletes the files of the jobs being removed, and then commits p, one transaction of a cut.
+// removePiece performs one transaction of [Journal.Cut]. It deletes the files of the jobs listed in gone, and then
+// commits the deletions that p describes.
 func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cutEntity) error {
 	usage, err := j.usageOf(ctx, gone)
 	if err != nil {
@@ -96,8 +98,8 @@ func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cut
 	})
 }
 
-// ErrNewDependent stops a cut that is about to remove the dependency of a job submitted after the cut began. The next
-// cut keeps that dependency and removes the rest.
+// ErrNewDependent means that [Journal.Cut] stopped because a job submitted while it ran depends on a job that it was
+// about to remove. The next call keeps that dependency and removes the rest.
 var ErrNewDependent = errors.New("a job submitted during the prune depends on an expired job")
 
 // checkDependents returns ErrNewDependent if a retained job that has not succeeded depends on one of the entities

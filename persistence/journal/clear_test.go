@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// cutOfAll returns a cut of every finished job and every array. It first adds batches, because a cut never removes the
-// newest batches.
+// cutOfAll returns a Cut that removes every finished job and every array. It first appends filler batches, because the
+// newest batches are never removed.
 func cutOfAll(t *testing.T, j *Journal) Cut {
 	t.Helper()
 	for range tailBatches + 2 {
@@ -34,7 +34,7 @@ type watchedLock struct {
 func (l *watchedLock) Lock()   { l.held = true }
 func (l *watchedLock) Unlock() { l.held = false; l.released() }
 
-// proves P-4 (retention): a cut holds its lock from the check until the job is gone.
+// proves P-4 (retention): Journal.Cut holds Cut.Lock from the call of Cut.Check until the job is removed.
 func TestCutHoldsItsLock(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{unsafe: true})
@@ -67,8 +67,8 @@ func runArray(t *testing.T, j *Journal, id entropy.JobID, n int) {
 	}
 }
 
-// proves P-4 (retention): a job that is submitted during a cut keeps its dependency, whether it
-// arrives before a step or while the step deletes files. The next cut removes the rest.
+// proves P-4 (retention): Journal.Cut keeps an expired job if a job that depends on it is submitted meanwhile, either
+// before a transaction or while files are being deleted. The next call removes the other expired jobs.
 func TestCutKeepsNewDependency(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -26,8 +26,9 @@ type Config struct {
 	// MaxBatch is the maximum number of events per transaction. A single larger append is never split.
 	// 0 means 2,048.
 	MaxBatch int
-	// Barrier, if set, is called after each commit and before callers or taps are notified. If it fails, the commit's
-	// outcome is reported as unknown and the journal rejects all further appends.
+	// Barrier, if set, is called after each commit, before the appends return and before the functions registered with
+	// [Journal.Tap] run. If it fails, the commit's outcome is reported as unknown and the journal rejects all further
+	// appends.
 	Barrier func() error
 	// CommitMark, for tests, is called by the writer just before each COMMIT (true)
 	// and after it (false). nil in production.

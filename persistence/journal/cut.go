@@ -28,8 +28,8 @@ type Cut struct {
 	Files func([]*entropy.Job) error
 	// Check, if not nil, is called before each transaction. An error stops the cut.
 	Check func() error
-	// Lock, if not nil, is held from each Check until its transaction commits, so that the check remains valid. Taps
-	// must not acquire it.
+	// Lock, if not nil, is held from each Check until its transaction commits, so that the check remains valid.
+	// Functions registered with [Journal.Tap] must not acquire it.
 	Lock sync.Locker
 	// Archive is the directory to which events are written before they are removed; "" disables archiving.
 	Archive string
@@ -51,9 +51,9 @@ type CutReport struct {
 // stepEvents is the approximate number of events removed per transaction. Appends wait for each such transaction.
 const stepEvents = 1_000
 
-// Cut removes the oldest events, a few batches at a time, while appends continue. Surviving entities keep their
-// state, and the remaining events keep valid seals. If it is interrupted, even by a power cut, the journal is
-// consistent and merely has fewer events removed.
+// Cut removes the oldest events, a few batches at a time, while appends continue. Surviving entities keep their state,
+// and the hash chain over the remaining events stays valid. If Cut is interrupted, even by a power failure, the journal
+// is consistent and merely has fewer events removed.
 func (j *Journal) Cut(ctx context.Context, c Cut) (report CutReport, err error) {
 	upto, err := j.cuttable(ctx, c.Upto)
 	if err != nil {
@@ -63,7 +63,7 @@ func (j *Journal) Cut(ctx context.Context, c Cut) (report CutReport, err error) 
 	if err != nil {
 		return report, err
 	}
-	c.Gone = maps.Clone(c.Gone) // from here on, only the entities that are removed along with their last event
+	c.Gone = maps.Clone(c.Gone) // this copy excludes arrays and jobs linked by dependencies, which j.clear removes last
 	for _, no := range slices.Concat(linked...) {
 		delete(c.Gone, no)
 	}
@@ -108,7 +108,7 @@ func newPiece() *piece {
 	return &piece{lives: make(map[int64]*cutEntity), claims: make(map[entropy.WorkerID]*Claim)}
 }
 
-// cutEntity is an entity affected by a piece.
+// cutEntity is an entity that loses events, or is removed entirely, in one transaction of [Journal.Cut].
 type cutEntity struct {
 	no      int64
 	name    string
@@ -245,7 +245,7 @@ func (p *piece) add(ctx context.Context, c *conn, row []driver.Value) error {
 	if err != nil || !g.claimed() {
 		return err
 	}
-	if p.claims[g.worker] == nil { // events removed earlier may belong to the same claim
+	if p.claims[g.worker] == nil { // earlier removed events may have answered the same request for jobs
 		if p.claims[g.worker], err = readClaim(ctx, c, "claim_base", g.worker); err != nil {
 			return err
 		}
@@ -254,7 +254,7 @@ func (p *piece) add(ctx context.Context, c *conn, row []driver.Value) error {
 	return nil
 }
 
-// grantOf extracts the grant from a job.assigned event.
+// grantOf extracts from a job.assigned event the assignment, its worker, and the worker's request that it answered.
 func grantOf(e entropy.Event) (*grant, error) {
 	d, err := entropy.DecodeJobEvent(e)
 	if err != nil {
@@ -265,7 +265,8 @@ func grantOf(e entropy.Event) (*grant, error) {
 	return &grant{a.WorkerID, a.Incarnation, a.ClaimSeq, entropy.Held{JobID: entropy.JobID(id), AssignmentID: a.AssignmentID}}, nil
 }
 
-// settle decides whether an entity is removed, and otherwise computes its base state.
+// settle decides whether the entity is removed along with its events. If it survives, settle sets l.keep to its state
+// after the last removed event, from which later replays start.
 func (l *cutEntity) settle(ctx context.Context, c *conn, gone map[int64]bool) error {
 	kind, id := entropy.SplitEntity(l.name)
 	if kind == entropy.KindJob {
@@ -279,7 +280,8 @@ func (l *cutEntity) settle(ctx context.Context, c *conn, gone map[int64]bool) er
 	return l.computeBase(ctx, c, "")
 }
 
-// settleJob is settle for a job. The base state of a job that has ended is stored only in job_record.
+// settleJob implements the method settle for a job. If a surviving job has ended, its snapshot is stored only in the
+// table job_record, and l.keep.record stays empty.
 func (l *cutEntity) settleJob(ctx context.Context, c *conn, gone bool) error {
 	s, err := storedJob(ctx, c, l.no)
 	if err != nil || s == nil {
@@ -320,7 +322,7 @@ func (l *cutEntity) computeBase(ctx context.Context, c *conn, spec string) error
 	if err == nil && row != nil {
 		known = uint64(num(row[1]))
 		l.version = max(l.version, known) // in a repaired journal, a state may be newer than the events
-		if str(row[0]) == "" {            // the job had already ended; the later events only record evidence
+		if str(row[0]) == "" {            // the job had already ended; later events only record results that came too late
 			l.keep = &baseRow{version: l.version}
 			return nil
 		}
@@ -341,7 +343,8 @@ func (l *cutEntity) computeBase(ctx context.Context, c *conn, spec string) error
 	return err
 }
 
-// remove applies a piece's deletions and base states within the current transaction.
+// remove deletes the events and entities that p selects, within the current transaction. For each surviving entity it
+// stores a snapshot that replaces the deleted events.
 func (w *writer) remove(p *piece) error {
 	if p.end.last > 0 {
 		if err := w.keepEvents(p); err != nil {
@@ -360,7 +363,7 @@ func (w *writer) remove(p *piece) error {
 			}
 		}
 	}
-	if err := w.raiseFloor(context.Background(), 0); err != nil { // the job with the highest number may be removed
+	if err := w.raiseFloor(context.Background(), 0); err != nil { // keep the highest job number reserved even if its job is removed
 		return err
 	}
 	for _, no := range p.order {

@@ -40,7 +40,7 @@ func (m *many) step(t *testing.T) {
 		must(t, m.j, k.requeue(t))
 	case k.job.Lease == nil:
 		m.claim++
-		must(t, m.j, k.assign(t, fmt.Sprint("w", m.r.IntN(3)), m.claim/2)) // some claims are given two jobs
+		must(t, m.j, k.assign(t, fmt.Sprint("w", m.r.IntN(3)), m.claim/2)) // some requests for jobs get two assignments
 	case !k.job.Lease.Acked:
 		must(t, m.j, k.ack(t))
 	case m.r.IntN(3) == 0:

@@ -13,7 +13,7 @@
 //   - An unacknowledged append is stored either completely or not at all. CodeUnknown means that either is possible;
 //     any other code means that it was not stored.
 //
-// The members of an array store only their differences from its spec. Checksums, seals and readers all see the full
+// Each job of an array stores only its differences from the array's spec. Checksums, seals and readers all see the full
 // text.
 //
 // # Terms
@@ -26,9 +26,9 @@
 // # One writer
 //
 // Callers encode their changes, and one goroutine, the committer, writes them. It takes all queued appends without
-// waiting for more, commits them in one transaction, and then calls the taps and replies to the callers in seq order.
-// The next batch accumulates during the fsync, so a slow disk leads to larger batches instead of proportionally
-// lower throughput.
+// waiting for more, commits them in one transaction, and then calls the functions registered with [Journal.Tap] and
+// replies to the callers in seq order. The next batch accumulates during the fsync, so a slow disk leads to larger
+// batches instead of proportionally lower throughput.
 //
 // # Disk errors
 //

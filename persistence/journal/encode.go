@@ -18,7 +18,7 @@ type request struct {
 	events   int
 	bytes    int
 	first    uint64 // seq of the first event, once written
-	liveness string // the liveness record to store, if any
+	liveness string // a JSON-encoded [Liveness] to store, if any
 
 	state status
 	then  func(error) // called once the fields err and first have their final values
@@ -175,12 +175,12 @@ func sealCRC(crc uint32, seq uint64) uint32 {
 // chain is a batch's seal: a hash of the batch and of the previous seal.
 type chain [sha256.Size]byte
 
-// genesis returns the initial value of the seal chain, which is unique to each cluster.
+// genesis returns the initial value of the hash chain over the journal's batches. It is unique to each cluster.
 func genesis(clusterID string) chain {
 	return sha256.Sum256(append([]byte("entropy journal "), clusterID...))
 }
 
-// sealer computes the next seal over the rows of a batch.
+// sealer computes a batch's seal: a SHA-256 over the previous batch's seal and this batch's events.
 type sealer struct{ buf []byte }
 
 func (s *sealer) start(prev chain) { s.buf = append(s.buf[:0], prev[:]...) }

@@ -107,7 +107,8 @@ func (r *Reader) Needed(ctx context.Context) (map[int64]bool, error) {
 	return needed, err
 }
 
-// LastEvent returns the seq of the latest event of a job or action, or 0 if all its events have been cut.
+// LastEvent returns the seq of the latest event of the job or action with the given entity number, or 0 if
+// [Journal.Cut] has removed all its events.
 func (r *Reader) LastEvent(ctx context.Context, no int64) (seq uint64, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		seq, err = lastEvent(ctx, c, no)
@@ -157,8 +158,8 @@ func (r *Reader) NamesAndTrees(ctx context.Context, but Unnamed, f, tree func(su
 	})
 }
 
-// namesInStates calls f with the hashes in the current state of each job whose events are about to be cut, because
-// that state outlives the events.
+// namesInStates covers jobs whose old events are about to be removed. A job's state outlives those events, so it calls
+// f with each hash in the current state of such a job.
 func namesInStates(ctx context.Context, c *conn, but Unnamed, f func(sum string)) error {
 	var jobs []int64
 	if err := c.each(ctx, "SELECT DISTINCT entity FROM event WHERE seq <= ?", []driver.Value{int64(but.Events)}, func(row []driver.Value) error {

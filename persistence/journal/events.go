@@ -107,7 +107,8 @@ func (r *Reader) allEvents(ctx context.Context, f *entropy.EventFilter, limit in
 	return nil
 }
 
-// entityEvents reads one entity's events through the entity index. If kept is true, it includes those in kept_event.
+// entityEvents reads one entity's events through the entity index. If kept is true, it also reads the table kept_event,
+// where [Journal.Cut] preserves the old events of surviving entities.
 func (r *Reader) entityEvents(ctx context.Context, f *entropy.EventFilter, kept bool, limit int, newest uint64, page *entropy.EventPage) error {
 	cond, args := "", []driver.Value{f.Entity, int64(f.After.Seq)}
 	if f.Type != "" {
@@ -115,7 +116,7 @@ func (r *Reader) entityEvents(ctx context.Context, f *entropy.EventFilter, kept 
 	}
 	where := "WHERE v.entity = (SELECT no FROM entity WHERE name = ?) AND +v.seq > ?" + cond + " AND +v.seq <= ?"
 	sql, args := "SELECT "+eventColumns+eventTables+where, append(args, int64(newest))
-	if kept { // use one statement, because a cut may be moving events between the tables
+	if kept { // use one statement, because Journal.Cut may be moving events between the tables
 		sql, args = sql+" UNION ALL SELECT "+eventColumns+keptTables+where, append(args, args...)
 	}
 	if err := r.readEvents(ctx, sql+" ORDER BY 3 LIMIT ?", append(args, int64(limit)), page); err != nil {

@@ -26,8 +26,8 @@ func (r *Reader) Job(ctx context.Context, id entropy.JobID) (job *entropy.Job, e
 	return job, err
 }
 
-// stored is a job as read from the tables: its latest record, if any, and its current version. Replaying the events
-// after the record gives the current state.
+// stored is a job as read from the tables: its latest JSON snapshot (the record), if any, and its current version.
+// Replaying the events after the snapshot gives the current state.
 type stored struct {
 	ordinal  int64
 	id       string
@@ -77,7 +77,7 @@ func (s *stored) recordedJob() (*entropy.Job, error) {
 	return j, err
 }
 
-// load rebuilds the job: it applies the events that came after the record.
+// load rebuilds the job by applying the later events to its stored snapshot, if it has one.
 func (s *stored) load(ctx context.Context, c *conn) (*entropy.Job, error) {
 	j, err := s.recordedJob()
 	if err != nil || s.recorded == s.version {
@@ -87,7 +87,7 @@ func (s *stored) load(ctx context.Context, c *conn) (*entropy.Job, error) {
 	err = c.each(ctx, sql, []driver.Value{s.ordinal, int64(s.recorded), int64(s.version)}, func(row []driver.Value) error {
 		return s.applyRow(j, row)
 	})
-	if j.Version != s.version { // a concurrent cut may have replaced its events with a newer record
+	if j.Version != s.version { // a concurrent Journal.Cut may have replaced the events with a newer snapshot
 		if now, nerr := storedJob(ctx, c, s.ordinal); nerr == nil && now != nil && now.recorded > s.recorded {
 			return now.load(ctx, c)
 		}

@@ -20,7 +20,7 @@ type Journal struct {
 	queue *queue
 	w     *writer // used only by the committer
 
-	pruning sync.RWMutex // keeps jobs from moving to pruned_usage during a usage report
+	pruning sync.RWMutex // stops Cut from removing jobs during Usage, which could count them twice
 
 	checkpoints *checkpointer
 	taps        []func([]entropy.Change)

@@ -29,7 +29,7 @@ func (w *writer) keepEvents(p *piece) error {
 	return nil
 }
 
-// hasKeptEvents reports whether an entity has events from before the cut.
+// hasKeptEvents reports whether [Journal.Cut] has moved any of an entity's events to the table kept_event.
 func (r *Reader) hasKeptEvents(ctx context.Context, entity string) (has bool, err error) {
 	if entity == "" {
 		return false, nil
@@ -45,7 +45,8 @@ func (r *Reader) hasKeptEvents(ctx context.Context, entity string) (has bool, er
 	return has, err
 }
 
-// keptEvents checks each kept event against its checksum, which covers its entity's name.
+// keptEvents verifies the table kept_event, where [Journal.Cut] preserves the old events of surviving entities. It
+// checks each event against its checksum, which also covers the entity's name.
 func (v *verifier) keptEvents() error {
 	if has, err := v.c.hasTable(v.ctx, "kept_event"); err != nil || !has {
 		return err
@@ -57,7 +58,8 @@ func (v *verifier) keptEvents() error {
 	})
 }
 
-// copyKeptEvents copies the kept events that are intact and whose entity was saved.
+// copyKeptEvents copies the intact rows of the table kept_event to the repaired journal, except those of entities that
+// the repair could not recover.
 func (p *repair) copyKeptEvents() error {
 	if has, err := p.old.hasTable(p.ctx, "kept_event"); err != nil || !has {
 		return err

@@ -14,7 +14,8 @@ type leaseRows struct {
 	last  *entry  // the last entry that granted a lease
 }
 
-// add queues an entry's lease changes. The argument again is true if the batch has an earlier change to the same job.
+// add queues an entry's lease changes. The boolean says whether the batch has an earlier change to the same job, which
+// must then be written first.
 func (l *leaseRows) add(e *entry, again bool) error {
 	step := &e.lease
 	if !step.drop && step.grant == nil {

@@ -16,7 +16,8 @@ import (
 // defaultList is the default page size.
 const defaultList = 100
 
-// pageColumns is jobColumns without expanding a shared spec, because most rows do not need it.
+// pageColumns is like jobColumns, but leaves an array member's spec in its stored form, a delta against the array's
+// spec. Most rows do not need the full text.
 const pageColumns = "j.ordinal, j.id, j.version, s.spec, r.version, r.record"
 
 // Jobs returns a page of jobs, most recently submitted first, each summarized to one representative attempt. The

@@ -16,8 +16,9 @@ const foldKey = `CASE WHEN j.state IN ('scheduled', 'pending', 'canceled') AND `
 		AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = j.ordinal AND v.version > 1 AND v.type = '` + entropy.JobStarted + `')
 	THEN format('%s %s %d %d %d', ` + arrayOf + `, j.state, j.held, j.blocked, j.priority) END`
 
-// fold keeps one row for each foldKey: the last, which has the lowest array index. It also returns the indexes of
-// the folded members, keyed by the kept job's ID.
+// fold collapses array members that have the same foldKey into one row of a listing. Of each group it keeps the last
+// row, which has the lowest array index. It also returns the array indexes of the dropped rows, keyed by the kept job's
+// ID.
 func fold(rows []stored) (kept []stored, folded map[entropy.JobID][]int) {
 	first := map[string]entropy.JobID{}
 	for _, s := range slices.Backward(rows) {

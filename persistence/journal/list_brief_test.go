@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves J-10: a brief listing folds array members into one row only if they never started and have the same status. It
-// omits only the environment variables, whether jobs are loaded from events or from records.
+// proves J-10: with JobFilter.Fold, array members share one row only if they never started and have the same status.
+// OmitEnv omits the environment variables and nothing else, whether jobs are loaded from events or from snapshots.
 func TestBriefListing(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{unsafe: true})

@@ -12,7 +12,7 @@ import (
 // Liveness records when each worker was last heard from, so that this survives a restart (L-3). It is not part of
 // the event history: each save replaces the previous one.
 type Liveness struct {
-	Listening time.Duration                      `json:"listening"`      // total time for which the control plane was receiving heartbeats
+	Listening time.Duration                      `json:"listening"`      // a clock that runs only while the control plane can receive heartbeats
 	Heard     map[entropy.WorkerID]time.Duration `json:"heard"`          // each worker's last contact, on the Listening clock
 	Seen      map[entropy.WorkerID]time.Time     `json:"seen,omitempty"` // each worker's last contact, by the wall clock
 	Away      []entropy.Absence                  `json:"away,omitempty"` // the control plane's outages, oldest first

@@ -10,8 +10,8 @@ import (
 )
 
 // A restored or promoted journal cannot know which job numbers the original journal assigned after the copy was made.
-// It skips numberJump of them, plus numbersPerSecond for each second since the copy was last written. The second term
-// also separates two restores of one backup.
+// To avoid reusing them, it skips numberJump numbers, plus numbersPerSecond for each second since the copy was last
+// written. Because the skip grows with time, two restores of the same backup also start at different numbers.
 const (
 	numberJump       = 1_000_000
 	numbersPerSecond = 100
@@ -97,7 +97,8 @@ func (w *writer) jumpNumbers(ctx context.Context) error {
 	return w.raiseFloor(ctx, skip)
 }
 
-// NumberJump returns the last job number that a restore or promotion has skipped, or 0. It ignores [FailOver].
+// NumberJump returns the highest job number that a restore or promotion has skipped to avoid reusing numbers, or 0.
+// Numbers skipped by [FailOver], which loses no events, do not count.
 func (r *Reader) NumberJump() uint64 { return r.numberJump }
 
 // addNumber queues the job_number row of a new job or array, if it has a number.

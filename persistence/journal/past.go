@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// indexedLookback is the longest look-back for which EachPast uses the finished_ms index.
+// indexedLookback is how far back a query by EachPast may reach and still use the finished_ms index.
 const indexedLookback = 60 * 24 * time.Hour
 
 // EachPast calls f for every job that ended at or after since, or has begun and not yet ended. If gpus is true, it

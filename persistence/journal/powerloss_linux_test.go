@@ -264,7 +264,7 @@ func TestPowerLossFindsTheDefaultSetting(t *testing.T) {
 	t.Logf("image %d lost acknowledged events", tried)
 }
 
-// proves P-1: the playback itself keeps what was synced and drops what was not.
+// proves P-1: the power loss simulation itself always keeps synced data, and sometimes drops unsynced data.
 func TestThePlaybackDropsOnlyWhatWasNotSynced(t *testing.T) {
 	t.Parallel()
 	m := new(image)

@@ -54,8 +54,9 @@ func wantsRecord(j *entropy.Job, before uint64) bool {
 	return j.Version/recordEvery != before/recordEvery
 }
 
-// bulkyStep reports whether an actor's change has large events. Such a change gets a new record (snapshot) at once.
-// Otherwise each of the actor's requests, which loads the job, would decode those events again.
+// bulkyStep reports whether a change to an actor's job has large events, because it records many requests for child
+// jobs or many bytes of messages. The job's snapshot is then stored at once. Each request from the actor loads the job,
+// and without the snapshot would decode those events again.
 func bulkyStep(before, j *entropy.Job) bool {
 	const manyClaims, manyBytes = 32, 4 << 10
 	if before == nil || j.Actor == nil {
@@ -173,8 +174,8 @@ type grant struct {
 	item                  entropy.Held
 }
 
-// claimed reports whether the assignment was returned in the reply to a claim. A prefetched assignment is created
-// by its ACK instead, and belongs to no claim.
+// claimed reports whether the assignment answered a worker's request for jobs (a claim). That is not so for a job sent
+// to the worker in advance, whose assignment is created when the worker acknowledges it.
 func (g *grant) claimed() bool { return g.claimSeq != 0 }
 
 // planLease computes how a job's change affects the lease table, and which assignments it adds to the claim table.
@@ -236,7 +237,8 @@ type Claim struct {
 	Items       []entropy.Held // every assignment the claim was given, oldest first; Spooled is never set
 }
 
-// add merges a grant into the claim. A grant from a newer claim replaces it, and one from an older claim is ignored.
+// add records the assignment g if it answered the same request as c. If it answered a newer request, c is reset to that
+// request. If it answered an older one, it is ignored.
 func (c *Claim) add(g *grant) {
 	switch {
 	case g.incarnation == c.Incarnation && g.claimSeq == c.ClaimSeq:

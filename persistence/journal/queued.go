@@ -31,7 +31,8 @@ type QueuedJob struct {
 // scanRows is the number of rows per read transaction in a long scan. A long transaction would prevent WAL resets.
 const scanRows = 20_000
 
-// queueRows is used instead of scanRows for scans of the queue, where a smaller page is more likely to hold identical jobs.
+// queueRows replaces scanRows in scans of pending jobs. EachQueued is fastest for jobs that resemble the first job of
+// their page, which is more likely in a small page.
 const queueRows = 1_000
 
 // EachQueued calls f for every pending job in submission order, and stops at f's first error. It reads in several
@@ -65,8 +66,9 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 		func(row []driver.Value) (string, error) { return str(row[1]), nil })
 }
 
-// queuedKinds caches the fields that similar jobs share, keyed by the hex encoding of those columns (see EachQueued).
-// The key "" is the page's first job.
+// queuedKinds caches the decoded fields that similar jobs share, keyed by the hex encoding of those columns. The query
+// in EachQueued returns an empty encoding for a job that matches the first job of its page, so the key "" holds that
+// first job's fields.
 type queuedKinds map[string]QueuedJob
 
 // each calls f for each job in one page.
@@ -96,8 +98,8 @@ func (kinds queuedKinds) each(lines string, f func(QueuedJob) error) error {
 	return nil
 }
 
-// decodeQueued reads the joined columns of EachQueued. Those that may be empty end in a
-// space, because some versions of SQLite leave empty ones out.
+// decodeQueued decodes the hex string into which EachQueued's query joins a job's columns. The query appends a space to
+// columns that may be empty, because concat_ws skips empty strings in some versions of SQLite.
 func decodeQueued(word string) (q QueuedJob, err error) {
 	joined, err := hex.DecodeString(word)
 	f := strings.SplitN(string(joined), "\n", 7)

@@ -12,8 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// queuedWithNewFileRules returns the pending jobs whose demand has NewFileRules. That field is not stored in the
-// demand column, because replaying old events must reproduce the column's existing text.
+// queuedWithNewFileRules returns the pending jobs whose inputs or artifact patterns need features that older workers
+// lack; see [entropy.Demand.NewFileRules]. It derives that flag from the specs. The demand column cannot hold it,
+// because replaying old events must reproduce the column's existing text.
 func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]bool, error) {
 	last, err := r.lastExamined(ctx)
 	if err != nil {
@@ -38,8 +39,9 @@ func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]
 	return ids, err
 }
 
-// maxExamined limits the job specs read at startup in case a worker of an older release joins later. Reading a million
-// would take longer than the rest of startup.
+// maxExamined limits how many specs of pending jobs are read at startup, because reading a million would take longer
+// than the rest of startup. If all known workers support NewFileRules, looking for that flag is only a precaution in
+// case an older worker joins later.
 const maxExamined = 10_000
 
 // lastExamined returns the ordinal of the last pending job whose spec is read at startup. There is no limit if a known

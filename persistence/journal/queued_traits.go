@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// QueuedTraits holds the fields, besides the demand, that determine whether a job may run on a quarantined or slow
-// worker.
+// QueuedTraits holds the fields that, together with a job's [entropy.Demand], determine whether the job may run on a
+// worker that is slow or quarantined as faulty.
 type QueuedTraits struct {
 	Name        string
 	Array       entropy.JobID

@@ -92,15 +92,16 @@ func (r *Reader) ClusterID() string { return r.clusterID }
 // OlderFormat reports whether the journal has an earlier release's format, which [Open] migrates.
 func (r *Reader) OlderFormat() bool { return r.format < len(migrations()) }
 
-// Removed returns the seq up to which events have been cut, or 0 if none have.
+// Removed returns the seq of the last event that [Journal.Cut] has removed, or 0 if it has removed none.
 func (r *Reader) Removed() uint64 { return r.cut.Load() }
 
 // Epoch returns the epoch of the latest control plane start on this journal. Epochs begin at 1 and increase with
 // each start; a restore or promotion jumps far ahead.
 func (r *Reader) Epoch() uint64 { return r.epoch }
 
-// RemediesByDefault reports whether the journal was created by a release that applies remedies automatically. In an
-// older journal, remedies are only suggested, until the policy says otherwise.
+// RemediesByDefault reports whether remedies, the control plane's corrective actions for problems that it detects, are
+// applied automatically by default. That depends on the release that created the journal. In an older journal they are
+// only suggested, until the policy says otherwise.
 func (r *Reader) RemediesByDefault(ctx context.Context) (on bool, err error) {
 	err = r.with(ctx, func(c *conn) error {
 		n, err := c.number(ctx, "SELECT count(*) FROM meta WHERE k='remedies' AND v='on'")
@@ -292,7 +293,7 @@ func (r *Reader) Counts(ctx context.Context) (map[entropy.State]int64, error) {
 	return counts, err
 }
 
-// LastClaim returns the worker's latest claim that received an assignment, or the zero Claim.
+// LastClaim returns the worker's latest request for jobs that received an assignment, or the zero Claim.
 func (r *Reader) LastClaim(ctx context.Context, worker entropy.WorkerID) (Claim, error) {
 	var claim Claim
 	err := r.with(ctx, func(c *conn) error {

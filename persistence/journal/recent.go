@@ -68,8 +68,8 @@ func (r *recent) add(changes []entropy.Change) {
 	}
 }
 
-// drop empties the cache after a burst. The cached events are scattered over the heap, and keep three times their size
-// from being freed.
+// drop empties the cache once no event has arrived for recentFor. The cached events are scattered over the heap, so
+// they keep about three times their own size from being freed.
 func (r *recent) drop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

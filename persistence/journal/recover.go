@@ -50,7 +50,8 @@ func quickCheck(ctx context.Context, c *conn) error {
 	return err
 }
 
-// sealRow is a row of batch_seal.
+// sealRow is a row of the table batch_seal. It holds the seq of a batch's last event and the batch's seal, a hash of
+// its events and of the previous seal.
 type sealRow struct {
 	last uint64
 	sum  chain
@@ -81,7 +82,8 @@ func sealsBetween(ctx context.Context, c *conn, after, upto uint64) (seals []sea
 	return seals, err
 }
 
-// beginning returns the seal that the oldest batch chains from: the last one that was cut, or the genesis seal.
+// beginning returns the start of the hash chain over the stored batches. That is the hash of the last batch that
+// [Journal.Cut] removed or, if it has removed none, the cluster's initial value.
 func beginning(ctx context.Context, c *conn, clusterID string) (sealRow, error) {
 	if has, err := c.hasTable(ctx, "cut"); err != nil || !has { // an older format, opened without migrating it
 		return sealRow{0, genesis(clusterID)}, err

@@ -119,7 +119,8 @@ func (p *repair) copyRun(r run) error {
 	return nil
 }
 
-// keepStates copies every entity's state from the old tables, and records the events before r as cut.
+// keepStates copies every entity's state from the old tables. It records the events before the intact run r as removed,
+// as [Journal.Cut] would.
 func (p *repair) keepStates(r run) error {
 	if r.begin.last > 0 {
 		if err := p.w.exec("INSERT OR REPLACE INTO cut(one, seq, sha256, at_ms) VALUES (1,?,?,?)", int64(r.begin.last), r.begin.sum[:], p.w.now()); err != nil {
@@ -271,10 +272,10 @@ type rebuilt struct {
 	no      int64
 	name    string
 	version uint64
-	based   bool // it starts from a base state, because its older events are gone
+	based   bool // it starts from a stored snapshot, because its older events are gone
 }
 
-// begin starts rebuilding an entity, from its base state if it has one.
+// begin starts rebuilding an entity. If its oldest events were removed, it starts from the snapshot in the table base.
 func (p *repair) begin(no int64, name string) (*rebuilt, error) {
 	e := &rebuilt{replayState: newReplayState(name), no: no, name: name}
 	row, err := p.w.one(p.ctx, "SELECT version, record FROM base WHERE no=?", no)
@@ -295,7 +296,8 @@ func (p *repair) begin(no int64, name string) (*rebuilt, error) {
 	return e, e.replayState.begin(record, spec)
 }
 
-// copyBases copies the base states, and rebuilds the entities that have no events left.
+// copyBases copies the table base, whose snapshots stand in for removed events, and rebuilds the entities that have no
+// events left.
 func (p *repair) copyBases() error {
 	return p.old.each(p.ctx, "SELECT b.no, b.version, b.record, b.crc, n.name FROM base b JOIN entity n ON n.no = b.no ORDER BY b.no",
 		nil, func(row []driver.Value) error {
@@ -383,7 +385,8 @@ func (p *repair) storeJob(e *rebuilt) error {
 	return p.w.leases.flush()
 }
 
-// storeClaims writes each worker's latest claim. A worker whose claim was lost simply sends a new one.
+// storeClaims writes each worker's latest request for jobs, with the assignments that it received. A worker whose
+// request was lost simply sends a new one.
 func (p *repair) storeClaims() error {
 	err := p.w.each(p.ctx, "SELECT worker_id FROM claim_base", nil, func(row []driver.Value) error {
 		id := entropy.WorkerID(str(row[0]))

@@ -19,11 +19,11 @@ type replay struct {
 	finding  JobFinding
 	recorded uint64 // version of the stored record of a job, 0 without one
 	record   string
-	known    uint64 // the base state includes the events up to this version
-	based    bool   // replay started from a base state and has seen no event yet
+	known    uint64 // the snapshot from which replay starts includes the events up to this version
+	based    bool   // replay started from a snapshot and has seen no event yet
 }
 
-// begin starts replaying an entity, from its base state if some of its events were cut.
+// begin starts replaying an entity. If its oldest events were removed, it starts from the snapshot that replaced them.
 func (v *verifier) begin(no int64, name string) error {
 	p := &replay{replayState: newReplayState(name), no: no, name: name}
 	v.replay = p

@@ -29,7 +29,7 @@ func CheckRestored(path string) error {
 
 func restoring(path string) bool {
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) { // earlier releases advise moving the placeholder away
+	if errors.Is(err, fs.ErrNotExist) { // the user may have moved the placeholder away, as earlier releases advise
 		_, err = os.Stat(path + RestoreSuffix)
 		return err == nil
 	}

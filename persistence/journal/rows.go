@@ -153,8 +153,8 @@ func selects(ctx context.Context, c *conn, f entropy.JobFilter, j *entropy.Job) 
 	return err == nil && f.Selects(j), err
 }
 
-// memberTries bounds the members of an array that are loaded to find one that matches. Members
-// differ only in their index or line, so if this many candidates fail, the others do too.
+// memberTries limits how many members of an array are loaded to find one that matches a filter. Members differ only in
+// their index or input line, so if this many candidates fail to match, the others are assumed to fail too.
 const memberTries = 8
 
 // matchingMember returns a member of the row's array that the filter selects, or nil.
@@ -219,8 +219,9 @@ func (r *Reader) Failures(ctx context.Context, tenant string, since time.Time, e
 	return r.UnretriedFailures(ctx, tenant, since, retried)
 }
 
-// UnretriedFailures is like [Reader.Failures], but omits a job or array only if it existed at the time of its
-// retry. One created later merely reuses the ID of a pruned job.
+// UnretriedFailures is like [Reader.Failures], but leaves out the jobs and arrays that were resubmitted. The map
+// retried gives the time of each resubmission. A job created after that time is still included, because it is a
+// different job that reuses the ID of a pruned one.
 func (r *Reader) UnretriedFailures(ctx context.Context, tenant string, since time.Time, retried map[entropy.JobID]time.Time) (all []Failures, err error) {
 	millis := make(map[entropy.JobID]int64, len(retried))
 	for id, at := range retried {
@@ -277,8 +278,8 @@ type LikeJobs struct {
 	Count  int64
 }
 
-// QueuedAlike returns a tenant's pending jobs that are not held, in at most limit groups, the
-// oldest first. A job that some worker may not run is a group of its own.
+// QueuedAlike groups a tenant's pending jobs by their requirements, skipping held jobs. It returns at most limit
+// groups, oldest first. A job that is barred from specific workers forms a group of its own.
 func (r *Reader) QueuedAlike(ctx context.Context, tenant string, limit int) (all []LikeJobs, err error) {
 	const sql = `SELECT (SELECT id FROM job WHERE ordinal = oldest), n FROM (SELECT min(oldest) AS oldest, sum(n) AS n FROM (
 				SELECT min(ordinal) AS oldest, count(*) AS n, queue, handler, demand, excluded * ordinal AS alone FROM job INDEXED BY job_state

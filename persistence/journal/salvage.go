@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Most jobs have no record, so their state comes from their events alone. If some of those are damaged, a repair
-// takes the outcome from the job's row, so that no job unexpectedly runs again.
+// Most jobs have no stored snapshot, so their state comes from their events alone. If some of those are damaged, a
+// repair takes the outcome from the job's row in the table job, so that no job unexpectedly runs again.
 
 // salvagedMessage is the status message of a job that was only partly recovered.
 const salvagedMessage = "events of this job were damaged, and entropy repair could not save all of its details"
@@ -118,8 +118,9 @@ func (e *rebuilt) applyNext(row []driver.Value) error {
 	return err
 }
 
-// conclude sets the outcome of a job with missing events from its row, which may be nil. A job not known to have
-// ended is held, so that an operator decides whether it runs. If its spec is lost, it is marked failed instead.
+// conclude sets the outcome of a job that has lost events, using its row from the table job, which may be nil. A job
+// that is not known to have ended is put on hold, so that an operator decides whether it runs. If that job's spec is
+// lost too, it is marked failed instead.
 func (p *repair) conclude(e *rebuilt, row []driver.Value) {
 	j, at := e.job, time.UnixMilli(p.w.now()).UTC()
 	if row != nil {

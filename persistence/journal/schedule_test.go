@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves H-12, P-2: a schedule and its high-water mark read back as stored, also after a restart, and match a replay.
-// If two updates of the mark start from the same state, the second is a conflict.
+// proves H-12, P-2: a schedule, including how far it has fired, reads back as stored after a restart and matches a
+// replay. If two updates start from the same version, the second is a conflict.
 func TestSchedules(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "journal.db")

@@ -39,7 +39,7 @@ func (r *Reader) Scrub(ctx context.Context) error {
 	for more := true; more; {
 		began := time.Now()
 		err := r.snapshot(ctx, func(c *conn) (err error) {
-			if k == nil || r.cut.Load() >= k.next { // the first pass, or a cut has overtaken the scrub
+			if k == nil || r.cut.Load() >= k.next { // the first pass, or Journal.Cut has removed the next events to check
 				begin, err := beginning(ctx, c, r.clusterID)
 				if err != nil {
 					return err

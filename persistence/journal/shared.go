@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal/internal/delta"
 )
 
-// An array's spec is stored in the table shared_spec. The spec and the first event of each member
-// are stored as sharedMark, the key of that row, and a delta against it. Queries restore the full
-// text, and checksums and seals cover the full text, so other code does not see the sharing.
+// To save space, an array's spec is stored once, in the table shared_spec. Each member job's spec and first event are
+// stored in three parts: the prefix sharedMark, the key of the shared_spec row, and a delta against the shared spec.
+// Queries restore the full text, and all checksums cover the full text, so other code does not see the sharing.
 const (
 	sharedMark   = "@"
 	keyLength    = 32
@@ -112,9 +112,9 @@ func (w *writer) storeSharedSpec(s *sharedSpec) error {
 // before its events.
 const deleteUnshared = "DELETE FROM shared_spec WHERE NOT EXISTS (SELECT 1 FROM job_link WHERE kind = 'array' AND target = array)"
 
-// expand returns the full text of a stored spec or body; it is also the SQL function of that name.
-// It returns a damaged value unexpanded. That fails its checksum and is not JSON, so readers treat
-// it like any other damaged row, and a check can continue with the next.
+// expand returns the full text of a spec or event body that may be stored as a delta. It also implements the SQL
+// function expand. A damaged value is returned unexpanded, without an error. Such a value fails its checksum and is not
+// JSON, so readers treat it like any other damaged row, and verification can continue with the next row.
 func (c *conn) expand(stored any) (string, error) {
 	text := str(stored)
 	if body, ok := stored.([]byte); ok && len(body) > 0 && body[0] == packedShared {
@@ -155,8 +155,9 @@ func (c *conn) sharedSpec(key string) (found *sharedSpec, err error) {
 	return found, err
 }
 
-// copySharedSpecs saves the shared specs, from their table and from the arrays' records, so that
-// one damaged row does not cost every member its spec. The repair then reads these copies.
+// copySharedSpecs copies the arrays' specs to the repaired journal, from which the rest of the repair reads them. Every
+// member of an array depends on that one spec, so it tries two sources in case one is damaged: the table shared_spec
+// and the array's own record.
 func (p *repair) copySharedSpecs() error {
 	p.old.specsFrom = p.w.conn
 	if has, err := p.old.hasTable(p.ctx, "shared_spec"); err != nil || !has {

@@ -51,8 +51,9 @@ func wantMembers(t *testing.T, j *Journal, members []*tracker, shared int64) {
 	}
 }
 
-// proves J-10: 10,000 members with 20 KB of environment variables take at most 1.2 times the space of 10,000 without.
-// When run with a smaller array, the test excludes the fixed cost: the array's event, record and shared spec.
+// proves J-10: an array of 10,000 jobs with 20 KB of environment variables takes at most 1.2 times the space of one
+// without them. A run with a smaller array extrapolates to 10,000, and counts the fixed cost (the array's event, record
+// and shared spec) only once.
 func TestArrayStoresItsSpecOnce(t *testing.T) {
 	t.Parallel()
 	n := testenv.Count(500, entropy.MaxArray)

@@ -40,13 +40,15 @@ func Promote(ctx context.Context, path string) (pos entropy.Position, err error)
 	return PromoteAbove(ctx, path, 0)
 }
 
-// PromoteAbove is like [Promote], and also ensures that the new generation is higher than that of epoch. It does
-// not migrate the journal, so the release that wrote the file can still open it.
+// PromoteAbove is like [Promote], but also supersedes a copy that has reached the given epoch: the journal's new
+// [entropy.Generation] is higher than that epoch's. It does not migrate the journal, so the release that wrote the file
+// can still open it.
 func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.Position, err error) {
 	return promoteFile(ctx, path, epoch, true)
 }
 
-// FailOver is like [Promote], for a copy that has all acknowledged events. It skips no actor message numbers.
+// FailOver is like [Promote], for a copy that has all acknowledged events. No message to an actor can have been lost,
+// so it leaves [Reader.NumberJump] unchanged, and the numbering of those messages continues without a gap.
 func FailOver(ctx context.Context, path string) (entropy.Position, error) {
 	return promoteFile(ctx, path, 0, false)
 }

@@ -58,8 +58,9 @@ type inserter struct {
 // inserted as a combination of them.
 var chunkRows = [...]int{64, 16, 4, 1}
 
-// The patterns that a column's values can follow within a chunk. Binding a value is a cgo call that costs as much
-// as storing it, so a constant or counting column is bound only once.
+// The patterns that a column's values can follow across the rows of one INSERT: arbitrary, all equal, or increasing by
+// one. Binding a value is a cgo call that costs as much as storing it, so in the last two cases only the first row's
+// value is bound.
 const (
 	irregular = iota
 	constant

@@ -175,7 +175,7 @@ func (t *tx) record(r *request) error {
 	return err
 }
 
-// finish writes the per-batch data: the claims and the seal.
+// finish writes the data that is stored once per batch: each worker's latest [Claim], and the batch's hash (its seal).
 func (t *tx) finish(batch []*request) error {
 	s := &t.w.sealer
 	s.start(t.chain)

@@ -36,7 +36,7 @@ func (r *Reader) EachArray(ctx context.Context, f func(StoredArray)) error {
 	})
 }
 
-// unit is a group that a cut removes entirely or not at all: a job, or an array with its members.
+// unit is a group that [Journal.Cut] removes entirely or not at all: a job, or an array with its members.
 type unit struct {
 	numbers    []int64 // entity numbers; an array precedes its members
 	needs      []*unit // its dependencies
@@ -114,7 +114,8 @@ func (j *Journal) keepUnreached(ctx context.Context, gone map[int64]bool, upto u
 	return nil
 }
 
-// units returns the unit of each expired entity that is part of an array or of a dependency.
+// units groups the expired entities that belong to an array or are linked by a dependency. It maps each one's number to
+// the group with which it must be removed.
 func (j *Journal) units(ctx context.Context, gone map[int64]bool) (map[int64]*unit, error) {
 	units := make(map[int64]*unit)
 	stays := func(no int64) bool { return !gone[no] }
@@ -155,9 +156,9 @@ func (j *Journal) units(ctx context.Context, gone map[int64]bool) (map[int64]*un
 	})
 }
 
-// mostAtOnce bounds the entities that one transaction removes, because appends wait for it.
-// A larger array disappears with its first transaction, which removes its record. If the cut
-// stops there, the remaining members are ordinary expired jobs for the next one.
+// mostAtOnce limits the entities that one transaction removes, because appends wait for it. A larger array takes
+// several transactions. The first removes the array's own record, so the array disappears at once. If Cut is then
+// interrupted, the next call removes the remaining members as ordinary expired jobs.
 const mostAtOnce = 10_000
 
 // transactions groups units, in order, into transactions of about stepEvents/4 entities. A unit larger than the given

@@ -21,7 +21,8 @@ func (j *Journal) Usage(ctx context.Context, q entropy.UsageQuery) (entropy.Usag
 	if err != nil {
 		return entropy.UsageReport{}, err
 	}
-	// An attempt on an unresponsive worker can outlive its job, so also select jobs with more than the four events of a plain run.
+	// A job that ended before the period may still have used resources in it, through an attempt that kept running on
+	// an unresponsive worker. Such a job has more than the four events of a plain run, hence "j.version > 4".
 	which := fmt.Sprintf("(+j.finished_ms >= %d OR +j.finished_ms IS NULL OR j.version > 4) AND j.version > 1 AND j.created_ms <= %d",
 		report.Since.UnixMilli(), report.Until.UnixMilli())
 	if q.Tenant != "" {
@@ -67,7 +68,7 @@ func (r *Reader) charge(ctx context.Context, j *entropy.Job, now time.Time, add 
 	return nil
 }
 
-// usageOf returns the hourly use of the jobs that a cut is about to remove.
+// usageOf returns the hourly resource use of the jobs that [Journal.Cut] is about to remove.
 func (j *Journal) usageOf(ctx context.Context, gone []*cutEntity) (map[accounting.Key]accounting.Totals, error) {
 	hours := make(map[accounting.Key]accounting.Totals)
 	for _, l := range gone {

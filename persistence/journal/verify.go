@@ -102,7 +102,7 @@ func (v *verifier) all(conns []*conn) error {
 	return nil
 }
 
-// readExtent reads the latest seq and whether any entity has a base state.
+// readExtent reads the latest seq, and whether any entity has a snapshot that stands in for removed events.
 func (v *verifier) readExtent() error {
 	seq, err := v.c.number(v.ctx, "SELECT max(seq) FROM event")
 	if err != nil && !v.damage(err) {
@@ -155,7 +155,7 @@ type verifier struct {
 	c        *conn
 	progress *verifyTally
 	read     uint64 // events read
-	based    bool   // some entities start from a base state, because their older events were cut
+	based    bool   // some entities are replayed from a snapshot, because their older events were removed
 
 	claims  map[entropy.WorkerID]*Claim // as computed by replay
 	leases  uint64                      // this and the following counters are row counts expected from replay
@@ -212,7 +212,8 @@ func (v *verifier) structure() error {
 	if err != nil {
 		return err
 	}
-	// SQLite reads a truncated page as zeros, so check the size. A full disk or power cut leaves only whole sectors.
+	// SQLite reads a truncated page as zeros, so check the file's size. Require only whole 512-byte sectors, not whole
+	// pages, because a full disk or power cut can leave part of a page but not part of a sector.
 	if fi, err := os.Stat(path); err == nil && fi.Size()%512 != 0 {
 		v.problem(0, "", "the file is truncated: it ends within a page, after %d bytes", fi.Size())
 	}
@@ -300,7 +301,8 @@ func (v *verifier) lastSeal() uint64 {
 	return uint64(n)
 }
 
-// noteClaim replays a job.assigned event into its worker's claim.
+// noteClaim adds the assignment in a job.assigned event to the [Claim] that is being rebuilt for its worker. It ignores
+// other events.
 func (v *verifier) noteClaim(row []driver.Value) error {
 	if str(row[3]) != entropy.JobAssigned {
 		return nil
@@ -324,7 +326,7 @@ func (v *verifier) noteClaim(row []driver.Value) error {
 	return nil
 }
 
-// readClaimBase loads the claims as of the last cut.
+// readClaimBase loads each worker's [Claim] as it was after the last event that [Journal.Cut] removed.
 func (v *verifier) readClaimBase() error {
 	return v.c.each(v.ctx, "SELECT worker_id FROM claim_base", nil, func(row []driver.Value) error {
 		id := entropy.WorkerID(str(row[0]))

@@ -206,7 +206,7 @@ func TestReportIsJSON(t *testing.T) {
 	}
 }
 
-// A journal reports the right liveness record and statistics after some activity.
+// Stats reports the right counters and commit latency histogram after some appends.
 func TestStats(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})

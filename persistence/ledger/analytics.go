@@ -55,7 +55,7 @@ type ActionState struct {
 	RequestedAt time.Time
 	AcceptedAt  *time.Time // when an executor first accepted the action
 	FinishedAt  *time.Time
-	TriggeredAt *time.Time // the last correlated entropy.deviation before the request, or else another correlated event
+	TriggeredAt *time.Time // the latest entropy.deviation or imported event with the same correlation ID, up to the request
 	Retries     uint64
 	Reason      string
 	DryRun      bool

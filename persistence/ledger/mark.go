@@ -45,7 +45,7 @@ type ActionMark struct {
 	DryRun   bool   // dry runs are stored but excluded from statistics
 }
 
-// DeviationType is the type of the event from which MTTR is measured.
+// DeviationType is the type of the event that reports an anomaly. The mean time to repair (MTTR) is measured from it.
 const DeviationType = entropy.FindingPrefix + "deviation"
 
 // MarkOf returns the [Mark] of an event.
@@ -86,7 +86,7 @@ func actionMark(e *entropy.Event) *ActionMark {
 	}
 	_, id := entropy.SplitEntity(e.EntityID)
 	m := &ActionMark{ID: id, Command: at.Command, Tenant: e.Tags["tenant"], Correlation: e.CorrelationID, Type: e.Type, DryRun: at.DryRun}
-	if e.Type == entropy.ActionEvidenceType { // evidence reports an attempt's outcome after the state was decided
+	if e.Type == entropy.ActionEvidenceType { // this event records a late result, and does not change the action's state
 		return m
 	}
 	m.State, m.Terminal, m.Rank = at.State, at.State.Terminal(), slices.Index(entropy.ActionStates, at.State)

@@ -10,7 +10,7 @@ import (
 // Row is a ledger entry with context that was determined on arrival and cannot be derived from the event alone.
 type Row struct {
 	entropy.LedgerEntry
-	Prev string // the previous step in its case; "" if there is none or the event arrived out of order
+	Prev string // the preceding step among related events (see Mark.Case); "" if none, or if this one arrived out of order
 	// Trigger is, for an action request, the time of the event that prompted it. It is zero if unknown.
 	Trigger time.Time
 }

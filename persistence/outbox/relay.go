@@ -60,7 +60,7 @@ func New(cfg Config) (*Relay, error) {
 	return r, nil
 }
 
-// Wake notifies the relay of new events. It never blocks, so a journal tap may call it.
+// Wake notifies the relay of new events. It never blocks, so it may be called from the journal's commit callback.
 func (r *Relay) Wake() {
 	r.mu.Lock()
 	if r.idle {

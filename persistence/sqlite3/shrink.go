@@ -14,7 +14,7 @@ import (
 const (
 	incremental = "2"      // the value of auto_vacuum
 	stepPages   = 256      // pages freed per step of Shrink, which takes a few milliseconds
-	sparePart   = 16       // one page in this many may stay free, since new data soon fills it
+	sparePart   = 16       // up to 1/sparePart of the pages may stay free, since new data soon fills them
 	smallFile   = 32 << 20 // a file of up to this many bytes can be vacuumed quickly
 )
 

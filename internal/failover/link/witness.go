@@ -40,7 +40,8 @@ func OpenWitness(path, name string, log *slog.Logger) (*Witness, error) {
 	return &Witness{path: path, name: name, log: log, changed: make(chan struct{}, 1), record: record}, err
 }
 
-// Order applies the witness order from a heartbeat reply. The order is nil if the worker is not the witness.
+// Order applies o, the instruction in a heartbeat reply that makes this worker the witness and gives it the planes'
+// addresses and the keys. o is nil if the worker is not the witness.
 func (w *Witness) Order(o *entropy.WitnessOrder) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,7 +103,7 @@ type Question struct {
 // Answer is the witness's reply to a [Question].
 type Answer struct {
 	failover.Grant
-	Acked   failover.Mark `json:"acked,omitzero"`    // the highest mark reported to the witness
+	Acked   failover.Mark `json:"acked,omitzero"`    // the highest position that a plane has reported as reached by both
 	Problem string        `json:"problem,omitempty"` // why the witness is currently unable to record a decision
 }
 
@@ -141,7 +142,8 @@ func (w *Witness) decide(pair string, q Question) Answer {
 	return w.currentAnswer(pair, q.Acked)
 }
 
-// currentAnswer advances the pair's mark to acked, if that is higher, and returns the pair's current grant and mark.
+// currentAnswer returns the witness's latest decision for a pair, and the highest replication position that both planes
+// have reached. It first raises that position to acked, if acked is higher.
 func (w *Witness) currentAnswer(pair string, acked failover.Mark) Answer {
 	w.mu.Lock()
 	defer w.mu.Unlock()

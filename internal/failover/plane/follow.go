@@ -21,7 +21,8 @@ import (
 
 var errNotFollowing = errors.New("this plane no longer follows its partner")
 
-// follow runs the plane as a follower: it stores the partner's replication rounds until ctx is done or the term ends.
+// follow runs the plane as a follower. It stores the batches of changes (rounds) that the partner sends, until ctx is
+// done or a change of role ends the term t.
 func (p *Plane) follow(ctx context.Context, t *term) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
@@ -84,8 +85,9 @@ func (p *Plane) inspect(ctx context.Context) (*string, error) {
 	return &state.Position, nil
 }
 
-// leave ends the pairing when this standby is stopping or unhealthy, so that the primary can continue at once. It
-// does so only if the primary is running and healthy, because otherwise this plane may be the first to recover.
+// leave ends the pairing when this standby is stopping or unhealthy, so that the primary can continue at once. Leaving
+// gives up the right to take over, so the standby leaves only if the primary is running and healthy. Otherwise the
+// standby keeps that right, in case it recovers before the primary does.
 func (p *Plane) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -107,8 +109,8 @@ func (p *Plane) stepOut(ctx context.Context) {
 	}
 }
 
-// receive requests rounds from the partner and stores them until the link closes. It returns only local errors,
-// not link errors.
+// receive asks the partner to replicate its changes, and stores them until the link closes. It reports whether
+// replication started. It returns only local errors, not link errors.
 func (p *Plane) receive(ctx context.Context, position string) (streamed bool, _ error) {
 	mine := p.hello()
 	mine.Follow, mine.Position = true, position

@@ -154,7 +154,7 @@ func (r *recent) has(n int, d time.Duration) bool {
 	return len(*r) >= n && time.Since((*r)[len(*r)-n]) < d
 }
 
-// partnerProblem returns the reason why the partner should not lead, based on its recent hellos, or "".
+// partnerProblem returns the reason why the partner should not lead, based on its recent status messages, or "".
 func (p *Plane) partnerProblem() string {
 	switch {
 	case p.partnerCrashes.has(crashLoop, crashWindow) && p.partnerCrashes.has(1, stableUptime):

@@ -16,7 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 )
 
-// hello is the status message that the planes exchange when a link opens, with each round and in each confirmation.
+// hello is the status message that the planes exchange. It is sent when a link opens, with each batch of replicated
+// changes (a round), and as the standby's confirmation of each round.
 type hello struct {
 	link.WitnessHello                // a witness sends only this part; a plane omits the worker name
 	State             failover.State `json:"state"`
@@ -42,7 +43,7 @@ type hello struct {
 	Unhealthy string           `json:"unhealthy,omitempty"` // why the sender should not lead
 	Slow      bool             `json:"slow,omitempty"`      // the sender's disk is too slow for synchronous replication
 	History   failover.History `json:"history,omitzero"`
-	Lacks     bool             `json:"lacks,omitempty"` // in a reply to Follow: the leader lacks data, so the follower must save a copy first
+	Lacks     bool             `json:"lacks,omitempty"` // in a reply to Follow: the follower must save a copy of its data, some of which the leader lacks
 	Kept      []string         `json:"kept,omitempty"`
 	Settings  replica.Settings `json:"settings,omitempty"`
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// lead runs the control plane until ctx or the term ends.
+// lead runs the control plane until ctx is done or a change of role ends the term t.
 func (p *Plane) lead(ctx context.Context, t *term) error {
 	t.streams.Go(func() { p.pollPartner(t.ctx) })
 	if err := p.readHistory(t.ctx); err != nil && p.snapshot().Paired() && t.ctx.Err() == nil {
@@ -57,7 +57,7 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 	replaced := p.offerLead(serving, func() bool { return true })
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if replaced && (t.serving || len(p.health.damaged) > 0) { // otherwise it would fail again as the next leader
+	if replaced && (t.serving || len(p.health.damaged) > 0) { // stay on as a follower, unless the start-up failure would recur after a takeover
 		return nil
 	}
 	return err
@@ -66,8 +66,8 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 // offerTimeout is how long an unhealthy leader waits for its partner to take over.
 const offerTimeout = 10 * time.Second
 
-// offerLead waits up to offerTimeout for the partner to take over, and stops waiting as soon as the given condition is
-// false. It reports whether ctx is done.
+// offerLead waits up to offerTimeout for the partner to take over, which cancels ctx. It stops waiting as soon as the
+// callback returns false. It reports whether ctx is done.
 func (p *Plane) offerLead(ctx context.Context, while func() bool) bool {
 	waiting, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
@@ -89,8 +89,8 @@ func (p *Plane) watchHistory(ctx context.Context) {
 	}
 }
 
-// sampleHistory refreshes p.history. It ignores errors, and a history that moves backward during a pairing, because
-// the replication stream reports such damage.
+// sampleHistory refreshes p.history from the databases. It keeps the old value if the read fails, or if the position
+// has moved backward while the plane is paired. Both indicate damage, which the replication stream reports.
 func (p *Plane) sampleHistory(ctx context.Context) {
 	h, err := p.cfg.Data.History(ctx)
 	p.update(func() {
@@ -103,7 +103,8 @@ func (p *Plane) sampleHistory(ctx context.Context) {
 // ErrSuperseded is wrapped by the error from [Host.Serve] when a client has seen a newer history than this plane's.
 var ErrSuperseded = errors.New("superseded")
 
-// pollPartner exchanges hellos while there is no stream, to learn whether the partner has taken over.
+// pollPartner exchanges status messages with the partner while replication is down or stalled, to learn whether the
+// partner has taken over.
 func (p *Plane) pollPartner(ctx context.Context) {
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = 2 * pollInterval {
 		if p.await(ctx, func() bool { return p.current().Address != "" }) != nil {

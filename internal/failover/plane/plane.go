@@ -26,7 +26,8 @@ import (
 type Host interface {
 	// Serve opens the control plane on a listener, calls opened, and then serves until ctx is done.
 	Serve(ctx context.Context, api net.Listener, opened func()) error
-	// TakeOver promotes the data directory and starts a new generation. It may be called again after a crash.
+	// TakeOver promotes the data directory and starts a new generation of the journal, which supersedes the old
+	// primary's. It may be called again after a crash.
 	TakeOver(ctx context.Context, r Record) error
 	// Demote converts the data directory to a standby's copy, unless it already is one.
 	Demote(ctx context.Context, r Record) error
@@ -51,13 +52,13 @@ type Config struct {
 
 // These timeouts determine how quickly a failure is handled. Safety does not depend on them.
 const (
-	pollInterval    = 250 * time.Millisecond // between idle rounds, hellos, and questions to the witness
+	pollInterval    = 250 * time.Millisecond // between replication rounds when idle, and between polls of the partner or the witness
 	overdueAfter    = time.Second            // without a confirmation for this long, a primary stops timing out its workers
 	primaryClaims   = 2 * time.Second
 	refuseAfter     = 4 * time.Second // without a confirmation for this long, a primary refuses requests instead of holding them
-	standbyClaims   = 5 * time.Second // how long a standby waits to claim; longer than primaryClaims, so a broken link causes no failover
+	standbyClaims   = 5 * time.Second // the standby's delay before asking to take over; above primaryClaims, so a broken link causes no failover
 	startClaims     = 30 * time.Second
-	unhealthyClaims = 15 * time.Second // extra delay for an unhealthy plane, so that a healthy partner claims first
+	unhealthyClaims = 15 * time.Second // extra delay for an unhealthy plane, so that a healthy partner asks the witness first
 	longestRound    = 15 * time.Second // the longest that a serving primary waits for a standby that is making progress
 	streamTimeout   = 2 * time.Minute  // for one read or write of the replication stream
 )
@@ -88,11 +89,11 @@ type Plane struct {
 	partnerCrashes   recent
 	stalls           recent // the times at which this plane stalled as a standby
 	working          bool   // the stream is busy with local work, not waiting for the link
-	unsent           int64  // bytes of small files since the last round began
+	unsent           int64  // total bytes of the small files passed to SendAhead since the last round began
 	trouble          string // why the planes do not replicate
 	broken           bool   // the last round could not be stored
 	stranger         bool   // a server outside the pair answers at the partner's address
-	forcing          bool   // an operator is forcing a promotion, so claim at once
+	forcing          bool   // an operator is forcing a promotion, so ask the witness at once
 	stopping         bool   // the process is ending
 	witnesses        map[string]sighting
 
@@ -101,7 +102,7 @@ type Plane struct {
 	acked      failover.Mark    // a position that both planes are known to have reached
 	replicated uint64           // the pairing in which this process last completed a round
 	settings   replica.Settings
-	kept       []string // see [replica.Dir.Kept]
+	kept       []string // paths of the copies of replaced data that [replica.Dir.Keep] has saved
 }
 
 // term is a period during which the plane either leads or follows.
@@ -301,8 +302,8 @@ func (p *Plane) recordContact(r failover.Role) {
 // claimWait is how long Force waits for the witness.
 const claimWait = 3 * time.Second
 
-// Force promotes the plane, with the witness's grant if it can get one and otherwise without. It returns once the
-// data directory has been promoted.
+// Force promotes the plane. It first asks the witness for permission, but proceeds without it after claimWait. It
+// returns once the data directory has been promoted.
 func (p *Plane) Force(ctx context.Context) error {
 	p.update(func() { p.forcing = true })
 	defer p.update(func() { p.forcing = false })

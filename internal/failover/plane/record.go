@@ -31,8 +31,8 @@ type Record struct {
 	WitnessName string `json:"witness_name,omitempty"` // the worker name of State.Witness
 
 	Cause string `json:"cause,omitempty"` // the reason for the last takeover
-	// Base is the plane's history at the moment it continued alone. It is zero unless the plane was known to be
-	// up to date then.
+	// Base is the position of the plane's data at the moment when the plane began to serve without its partner. It is
+	// zero unless the plane was known to be up to date then.
 	Base     failover.History `json:"base,omitzero"`
 	Checksum uint32           `json:"checksum,omitempty"`
 }

@@ -23,8 +23,8 @@ import (
 const aheadSize = 256 << 10
 
 // SendAhead sends the standby a large file that is about to be renamed within the data directory, and waits for the
-// transfer, so that the transfer does not delay other API replies. Small files go with the next round; SendAhead waits
-// for that round only once enough of them have accumulated.
+// transfer. Otherwise the whole file would go in one replication round and delay all API replies, which wait for that
+// round. Small files go with the next round; SendAhead waits for it only once enough of them have accumulated.
 func (p *Plane) SendAhead(from, to string) {
 	p.mu.Lock()
 	ship, paired := p.ship, p.current().Role == failover.Primary
@@ -55,7 +55,8 @@ func (p *Plane) SendAhead(from, to string) {
 	}
 }
 
-// startStream registers a stream with the current term and returns the term, or nil if the partner may not follow.
+// startStream adds a replication stream to the current term's wait group and returns the term. It returns nil if the
+// partner may not replicate from this plane now.
 func (p *Plane) startStream(theirs hello) *term {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +71,7 @@ func (p *Plane) startStream(theirs hello) *term {
 	return t
 }
 
-// serveStream sends rounds until the link or the term ends.
+// serveStream replicates to the partner until the link closes or this plane stops leading.
 func (p *Plane) serveStream(t *term, c *link.Conn, theirs hello) error {
 	defer context.AfterFunc(t.ctx, func() { c.Close() })()
 	t.shipping.Lock()
@@ -162,10 +163,12 @@ func (p *Plane) admit(t *term, theirs hello) (lacks bool, refusal string) {
 	return false, "the primary is unhealthy: " + p.hello().Unhealthy
 }
 
-// pairWithin is the threshold for pairing: once a round takes no longer than this, the standby has caught up enough to pair.
+// pairWithin decides when the standby has caught up: replication may become synchronous once sending and confirming one
+// batch of changes takes less than this.
 const pairWithin = time.Second
 
-// round sends one round and waits for its confirmation.
+// round sends the standby all changes since the previous round and waits for its confirmation. If this plane is serving
+// alone and the standby has caught up, it starts a new pairing.
 func (p *Plane) round(ctx context.Context, s *stream, ship *backup.Ship, answers <-chan hello) error {
 	began, mine := time.Now(), p.hello()
 	p.mu.Lock()

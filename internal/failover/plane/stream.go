@@ -33,7 +33,8 @@ type stream struct {
 
 const (
 	progressInterval = time.Second / 2
-	// A standby that stalls twice in a minute would soon lose its pairing, so it may not pair for stallWindow.
+	// Local work that holds up the stream for longer than stall counts as a stall. A standby that stalls twice in a
+	// minute may not pair again for stallWindow, because it would soon be dropped as too slow.
 	stall       = 1500 * time.Millisecond
 	stallWindow = 30 * time.Second
 )
@@ -45,8 +46,8 @@ func (p *Plane) openStream(c *link.Conn) *stream {
 
 func (s *stream) close() { s.p.update(func() { s.p.stream, s.p.ship, s.p.working = nil, nil, false }) }
 
-// wait runs an operation on the link. The time since the previous operation was spent on this host, and does not count
-// as the partner's silence.
+// wait runs op, a read or write on the link. The time since the previous operation was spent on local work, so wait
+// adds it to the deadline after which the partner counts as unresponsive.
 func (s *stream) wait(op func() error) error {
 	p := s.p
 	p.mu.Lock()
@@ -108,7 +109,8 @@ func (s *stream) confirmations() <-chan hello {
 	return answers
 }
 
-// progress is a reader that postpones the primary's claim whenever data arrives from the standby.
+// progress wraps the primary's reads from the standby. Any data shows that the standby is alive, so it postpones the
+// time at which the primary asks the witness to continue alone.
 type progress struct {
 	p *Plane
 	io.Reader

@@ -48,7 +48,8 @@ func (p *Plane) witnessChanged() bool {
 	return r.Role == failover.Primary && id != r.Witness && (id != "" || name == "")
 }
 
-// WitnessOrder returns the order for a worker's heartbeat reply, or nil if the worker is not the witness.
+// WitnessOrder returns the addresses and keys that a worker needs to act as the witness, to be sent in its heartbeat
+// reply. It returns nil if the worker is not the witness.
 func (p *Plane) WitnessOrder(worker string) *entropy.WitnessOrder {
 	p.mu.Lock()
 	r, wanted := p.current(), p.wantedWitness()
@@ -69,8 +70,8 @@ func (p *Plane) Addresses() []string {
 	return slices.DeleteFunc([]string{min(r.Address, r.Self), max(r.Address, r.Self)}, func(a string) bool { return a == "" })
 }
 
-// askWitness polls a witness, and claims the right to continue alone when the partner is silent or unhealthy. It
-// claims only after it has compared this plane's history with the witness's mark.
+// askWitness polls a witness, and claims the right to continue alone when the partner is silent or unhealthy. Before it
+// claims, it checks that this plane's data reaches the last acknowledged position that the witness has recorded.
 func (p *Plane) askWitness(ctx context.Context, c *link.Conn, w link.WitnessHello) error {
 	for compared := false; ; {
 		p.mu.Lock()

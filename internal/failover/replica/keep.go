@@ -92,7 +92,7 @@ func copyFile(from, to string) error {
 // maxKept is the maximum number of paths that Kept returns.
 const maxKept = 5
 
-// Kept returns the paths of the newest copies that Keep has made, until an operator removes them.
+// Kept returns the paths of the newest copies that Keep has made. A copy stays on disk until an operator removes it.
 func (d Dir) Kept() (paths []string) {
 	names, _ := fs.Glob(os.DirFS(d.Path), KeptFolder+"/*Z") // the pattern is valid
 	for _, rel := range names[max(0, len(names)-maxKept):] {

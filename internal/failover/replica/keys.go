@@ -26,7 +26,8 @@ var (
 	tokenFiles = []string{"admin.token", "worker.token"}
 )
 
-// checksumMark separates a fixed key's name from its checksum, which is stored as the name of an empty file.
+// checksumMark is part of the name KEYFILE.checksum-HEX. An empty file with such a name records the checksum of one of
+// the fixedKeys.
 const checksumMark = ".checksum-"
 
 func checksumName(rel string, key []byte) string {

@@ -33,11 +33,11 @@ const (
 
 var databases = []string{journalFile, ledgerFile, outputFile}
 
-// Dir is a data directory. A control plane may have it open, but no receiver may be writing it.
+// Dir is a data directory. A control plane may have it open, but no [backup.Receiver] may be replicating into it.
 type Dir struct {
 	Path       string
 	LedgerKeep time.Duration // how long the ledger keeps events; negative means forever
-	// LostInStore returns the files in gone that the artifact store should still have.
+	// LostInStore takes the paths of missing files, and returns those that the artifact store should still have.
 	LostInStore func(ctx context.Context, dir, journalFile string, gone []string) ([]string, error)
 }
 
@@ -48,7 +48,7 @@ func Position(h failover.History) entropy.Position {
 	return entropy.Position{Epoch: h.Epoch, Seq: h.Seq}
 }
 
-// HistoryAt returns the history of a copy of which only the journal's position is known.
+// HistoryAt converts a journal position to a History. The fields for the other databases stay zero.
 func HistoryAt(position string) failover.History {
 	pos, _ := entropy.ParsePosition(position) // an invalid position counts as unknown
 	return failover.History{Epoch: pos.Epoch, Seq: pos.Seq}
@@ -120,8 +120,9 @@ func (d Dir) Lacks(ctx context.Context, h failover.History) (string, error) {
 	} else if string(output) == h.Output {
 		return "", nil
 	}
-	// Retention may have removed the output, so ask the journal. LostInStore ignores the log's subdirectory.
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the partner is waiting, and an unnecessary copy is harmless
+	// The output is missing, but retention may have removed it on purpose, so ask the journal whether it is still
+	// needed. The "0" in the path below is a placeholder, because LostInStore ignores a log's subdirectory.
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the partner is waiting; a timeout only makes it save a needless copy of its data
 	defer cancel()
 	lost, err := d.LostInStore(ctx, d.Path, journalFile, []string{"store/log/0/" + h.Output + ".stdout"})
 	if len(lost) > 0 || errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -130,8 +131,8 @@ func (d Dir) Lacks(ctx context.Context, h failover.History) (string, error) {
 	return "", err
 }
 
-// Holdings returns a standby's file stamps and database page checksums. It omits damaged plain files, so that the
-// primary sends them again.
+// Holdings describes what a standby already has: the size and modification time of each plain file, and the checksum of
+// each database page. It omits damaged plain files, so that the primary sends them again.
 func (d Dir) Holdings(damaged map[string]bool) ([]backup.Stamp, map[string][]byte, error) {
 	pages, err := backup.PageSums(d.Path)
 	files, failed := backup.Stamps(d.Path)

@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
-// SQL fragments that group events into series, as package recall defines them. Only a job's name requires the body.
+// These SQL fragments group events into series, such as the runs of all jobs with one name; see [recall.Series]. They
+// parse an event's JSON body only to get a job's name.
 const (
 	ofJob = `(origin = 'journal' AND startsWith(entity, 'job:'))`
 
@@ -24,15 +25,16 @@ const (
   FROM {db}.event WHERE notEmpty(counted) AND (origin != 'journal' OR kind IN ('action', 'worker') OR type = 'schedule.fired'))`
 )
 
-// sizesQuery returns the sizes of the retained series. Its format arguments are the limits on series per kind and
-// on series in total.
+// sizesQuery returns the kind and size of each of the most recently active series of events. Its format arguments are
+// the limits on series per kind and on series in total.
 const sizesQuery = `SELECT kind, n FROM (
   SELECT kind, count() AS n, max(row) AS last FROM ` + others + ` GROUP BY kind, name, part
   UNION ALL SELECT '` + recall.Jobs + `' AS kind, count() AS n, max(row) AS last FROM ` + submissions + ` GROUP BY name
 ) ORDER BY last DESC LIMIT %d BY kind LIMIT %d`
 
-// historyQuery returns the events of those series. Its format arguments are the limits on: events per series, job
-// series, other series, series per kind, jobs per name, and findings.
+// historyQuery returns the newest events of the series that sizesQuery selects, and the analyzer's own findings. Its
+// format arguments are the limits on: events per series, job series, other series, series per kind, jobs per name, and
+// findings.
 const historyQuery = `SELECT row, toString(ledger), received_at, toString(origin), body FROM {db}.event PREWHERE row IN (
   SELECT toUInt64(-arrayJoin(newest)) FROM (
     SELECT kind, max(row) AS last, groupArraySorted(%[1]d)(-toInt64(row)) AS newest FROM ` + others + `
@@ -45,9 +47,9 @@ const historyQuery = `SELECT row, toString(ledger), received_at, toString(origin
     ORDER BY row DESC LIMIT %[6]d BY type = 'entropy.adopted')
 ) ORDER BY row`
 
-// History returns the aggregate that the analyzer learns from, computed in ClickHouse over all its events. Each
-// entry's Row is its row in the embedded ledger. It is 0 if another embedded ledger sent the event, or if this one
-// lost the row when it was restored from a backup.
+// History returns the bounded sample of past events from which the analyzer learns normal behavior, selected from all
+// events in ClickHouse. Each entry's Row is its row in the embedded ledger. Row is 0 if another embedded ledger sent
+// the event, or if this one lost the row when it was restored from a backup.
 func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.Entry, error) {
 	var sizes []int
 	jobs := 0
@@ -83,7 +85,9 @@ func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.En
 	}); err != nil {
 		return nil, err
 	}
-	// Until the mirror detects that the embedded ledger was restored, it still uses the ID under which the lost rows were sent.
+	// If the embedded ledger was restored from a backup, ClickHouse may have rows that the ledger has lost. They carry
+	// the ledger's current ID until the mirror detects the restore, so recognize them by their numbers: they come after
+	// the last row that the ledger remembers sending.
 	now, err := m.source.Mirror(ctx, MirrorName)
 	if err != nil {
 		return nil, err

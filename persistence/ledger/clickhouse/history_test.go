@@ -20,7 +20,8 @@ import (
 
 var smallHistory = recall.Limits{Events: 400, Least: 8, Most: 100, PerKind: 20, Series: 100, Findings: 5}
 
-// mixedEvents returns events for rare and busy series of every kind, and the IDs of the events that the history should keep.
+// mixedEvents returns events from sources of every kind, some rare and some frequent. It also returns the IDs of the
+// events that History should keep within the limits of smallHistory.
 func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 	t.Helper()
 	add := func(kept bool, origin, typ, entity, correlation, attrs string) {
@@ -44,7 +45,7 @@ func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 	}
 	add(true, "analyzer", entropy.EntropyMuted, "system:analyzer", "", `{"id":"m"}`)
 	add(false, "http", entropy.EntropyMuted, "system:analyzer", "", `{"id":"forged"}`)
-	for range 4 { // 52 events in rare series, counting a job as four
+	for range 4 { // these rare events use 32 of the budget of 400; a job counts as four events
 		add(true, "http", "report", "service:api", "", `{"latency_ms":5,"note":"SECRET"}`)
 		add(true, "journal", entropy.ScheduleFired, "schedule:monthly", "", `{}`)
 		add(true, "journal", entropy.ActionRequestedType, fmt.Sprint("action:", len(obs)), "", `{"command":"page","args":{"to":"SECRET"}}`)
@@ -66,8 +67,8 @@ func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
 	return obs, want
 }
 
-// Both ledgers compute the same history: all of a rare series, the newest part of a busy one,
-// and no payloads. The embedded one keeps it after its events have expired.
+// Both ledgers return the same History: all events of a rare series, the newest events of a frequent one, and no
+// payloads. The embedded ledger keeps that history even after the events themselves have been pruned.
 func TestHistoryConformance(t *testing.T) {
 	obs, want := mixedEvents(t)
 	path := filepath.Join(t.TempDir(), "ledger.db")

@@ -53,8 +53,8 @@ func values(id string, base uint64, r *ledger.Row) []any {
 		string(a.State), flag(a.Terminal), int8(a.Rank), a.Reason, a.Kind, flag(a.DryRun), triggered}
 }
 
-// body returns the event as it is stored. ClickHouse has its own users, so an event of the
-// journal is redacted as on the bus.
+// body returns the event's JSON as it is stored in ClickHouse. Users of ClickHouse bypass Entropy's access control, so
+// sensitive attributes of journal events are redacted, as they are on the message bus.
 func body(r *ledger.Row, e entropy.Event) string {
 	if r.Origin != entropy.OriginJournal {
 		return string(r.Event)

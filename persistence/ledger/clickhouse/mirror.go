@@ -218,9 +218,9 @@ func (m *Mirror) saveState(ctx context.Context, s ledger.MirrorState) error {
 	return nil
 }
 
-// reconcile reconciles the mirror's state with the server. If either side was lost, replaced or restored, it registers
-// the embedded ledger under a new ID. The ledger's rows are then numbered after those on the server, and events
-// that the server already has are skipped.
+// reconcile checks that the saved progress of the copy matches the server's contents. If either side was lost, replaced
+// or restored, it registers the embedded ledger under a new ID. The ledger's rows are then numbered after those on the
+// server, and events that the server already has are skipped.
 func (m *Mirror) reconcile(ctx context.Context, conn driver.Conn) error {
 	if err := m.ledger.caughtUp(ctx, conn); err != nil {
 		return err
@@ -258,8 +258,8 @@ func (m *Mirror) reconcile(ctx context.Context, conn driver.Conn) error {
 // been sent by an earlier ledger.
 const overlap = 24 * time.Hour
 
-// dropDuplicates filters out the rows whose events an earlier ledger has already sent. The result is the same on a retry,
-// because earlier ledgers' rows no longer change.
+// dropDuplicates filters out the rows whose events were already sent under an earlier ledger ID, before the embedded
+// ledger was replaced or restored. The result is the same on a retry, because no more rows are sent under those IDs.
 func (m *Mirror) dropDuplicates(ctx context.Context, conn driver.Conn, rows []ledger.Row, all [][]any) ([][]any, error) {
 	if m.state.Base == 0 {
 		return all, nil

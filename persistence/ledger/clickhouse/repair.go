@@ -69,7 +69,7 @@ func (m *Mirror) repair(ctx context.Context, conn driver.Conn) error {
 		}); err != nil {
 		return err
 	}
-	if base == 0 || len(counts) == 0 { // otherwise earlier ledgers have sent the rows before this ledger's first
+	if base == 0 || len(counts) == 0 { // otherwise the rows before the first one found were sent under an earlier ledger ID
 		first = 0
 	}
 	resent := 0

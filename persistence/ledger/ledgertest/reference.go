@@ -45,7 +45,8 @@ func inHours(t time.Time, f ledger.StepFilter) bool {
 	return (f.From.IsZero() || !t.Before(f.From)) && (f.To.IsZero() || t.Before(f.To))
 }
 
-// counted returns the entity and case under which an event is counted, as docs/analysis/ledger.md specifies.
+// counted returns the entity under which an event is counted, and the ID of the sequence of related events (the case)
+// that it belongs to, as docs/analysis/ledger.md specifies.
 func counted(e *entropy.Event) (entity, in string) {
 	switch {
 	case len(e.Type) > 8 && e.Type[:8] == "entropy.":

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// record stores observations in batches of varying size.
+// record stores observations in batches of at most 997.
 func record(t *testing.T, l *sqlite.Ledger, obs []entropy.Observation) {
 	t.Helper()
 	for chunk := range slices.Chunk(obs, 997) {

@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// Event metadata in packs ("heads") and pending step counts ("tallies") are encoded as sequences of varints and
-// length-prefixed strings.
+// Two BLOB columns share an encoding, a sequence of varints and length-prefixed strings: pack.heads, which holds the
+// metadata of events, and tally.counts, which holds step counts that are not yet merged into the statistics.
 
 var errBlob = errors.New("a pack of events, a tally or the history cannot be read")
 

@@ -23,8 +23,8 @@ type caseStep struct {
 	changed bool
 }
 
-// countEvents adds new events to the statistics, given their [ledger.Mark] values, and sets each event's previous
-// step. The caller must store the returned tally.
+// countEvents counts new events and sets each one's previous step. marks[i] holds the values extracted from events[i].
+// It writes the statistics of actions itself, and returns the step counts, which the caller must store.
 func countEvents(ctx context.Context, tx *sql.Tx, events []stored, marks []ledger.Mark) (tally, error) {
 	c := &counter{tx: tx, cases: make(map[string]*caseStep, len(events)/4), steps: tally{}}
 	if err := c.loadCases(ctx, marks); err != nil {
@@ -43,8 +43,8 @@ func (c *counter) exec(ctx context.Context, query string, args ...any) error {
 	return err
 }
 
-// loadCases loads the latest stored step of each case (sequence of related events) that one of the marks belongs to,
-// or that an action request is correlated with.
+// loadCases loads the latest stored step of each case (a sequence of related events) that the new events continue. For
+// an action request, it also loads the case that has the request's correlation ID.
 func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
 	var sought []any
 	need := func(id string, begins bool) {
@@ -70,7 +70,8 @@ func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
 	})
 }
 
-// add counts an event and sets e.prev to the preceding step, unless the event is older than the latest step of its case.
+// add counts an event, and sets e.prev to the preceding step in its sequence of related events. If the event arrived
+// out of order, it is counted without a preceding step.
 func (c *counter) add(ctx context.Context, m *ledger.Mark, e *stored) error {
 	if m.Trigger != "" {
 		if err := c.exec(ctx, addTrigger, m.Trigger, e.ts); err != nil {
@@ -144,7 +145,7 @@ func (c *counter) action(ctx context.Context, a *ledger.ActionMark, ts int64) er
 	return err
 }
 
-// keepCases writes the newest step of each case that has changed.
+// keepCases stores the newest step of each case (a sequence of related events) that this transaction has extended.
 func (c *counter) keepCases(ctx context.Context) error {
 	cases := make([]any, 0, 4*len(c.cases))
 	for id, s := range c.cases {

@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// follower is the name prefix of followers' cursors, which share the cursor table with the relays.
+// follower is the prefix of a [ledger.Follower]'s key in the cursor table. That table also holds other positions, such
+// as how far the journal has been relayed.
 const follower = "follower:"
 
 // Cursor returns the last row that the named follower has processed, or 0.

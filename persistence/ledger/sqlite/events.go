@@ -42,7 +42,8 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 	return page, err
 }
 
-// copied returns a page of the events stored in packs, up to and including the given row.
+// copied returns a page of the events that the ledger stores itself, up to and including the given row. It omits those
+// that are only references to the journal.
 func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through int64) (entropy.LedgerPage, error) {
 	page := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: f.After}
 	err := l.eachStored(ctx, f, through, func(s *stored) bool {
@@ -75,10 +76,12 @@ func (l *Ledger) eachStored(ctx context.Context, f *entropy.LedgerFilter, throug
 	}))
 }
 
-// maxNames is the maximum number of names that a query looks up in the mention index. With more, it scans all packs.
+// maxNames is the maximum number of names that a query looks up in the table mention, which indexes events by entity
+// and type. A query with more names scans all events instead.
 const maxNames = 64
 
-// packsOf returns the query for the packs that may contain events that match f, in row order.
+// packsOf returns the query for the packs (database rows that each hold many events) that may contain a match for f,
+// oldest first.
 func packsOf(f *entropy.LedgerFilter) (query string, args []any) {
 	w, from := new(ledger.Where), "pack"
 	if sought := namesOf(f); len(sought) > 0 && len(sought) <= maxNames {
@@ -103,8 +106,8 @@ func packsOf(f *entropy.LedgerFilter) (query string, args []any) {
 	return "SELECT heads, bodies FROM " + from + " WHERE " + w.String() + " ORDER BY row", append(args, w.Args...)
 }
 
-// namesOf returns the names to look up in the mention index: any pack with a matching event has at least one of
-// them. If it returns none, every pack must be scanned.
+// namesOf returns the entity or event types to look up in the index table mention. Every pack of events that contains a
+// match for f is indexed under at least one of them. If it returns none, every pack must be scanned.
 func namesOf(f *entropy.LedgerFilter) (sought []string) {
 	if f.Entity != "" {
 		return []string{f.Entity}

@@ -13,7 +13,8 @@ type filter struct {
 	words [1 << 19]uint64
 }
 
-// maxFiltered is the largest index from which a filter is built, because building it blocks other writers.
+// maxFiltered is the largest number of indexed IDs for which a filter is built, because building it blocks other
+// writers.
 const maxFiltered = 2_000_000
 
 // filterOfIndex builds a filter from the event_id table. It returns nil if the table is too large.

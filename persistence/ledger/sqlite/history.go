@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
-// History returns the aggregate that the analyzer learns from, up to the latest row. It also updates the stored
-// copy, if the disk has room.
+// History returns the bounded sample of past events from which the analyzer learns normal behavior, up to the latest
+// row. It also updates the stored copy of that sample, if the disk has room.
 func (l *Ledger) History(ctx context.Context) ([]recall.Entry, error) {
 	l.summing.Lock()
 	defer l.summing.Unlock()
@@ -35,7 +35,8 @@ func (l *Ledger) Summarize(ctx context.Context, least uint64) error {
 	return l.summarize(ctx, least, time.Time{})
 }
 
-// summarize implements Summarize. It also drops the entries received before the given time, except for mutes.
+// summarize implements Summarize. It also drops the entries received before the given time, except for entropy.muted
+// events, with which operators silence the analyzer's findings.
 func (l *Ledger) summarize(ctx context.Context, least uint64, before time.Time) error {
 	l.summing.Lock()
 	defer l.summing.Unlock()

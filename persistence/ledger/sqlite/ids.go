@@ -12,8 +12,8 @@ import (
 // dirty one page each. New IDs therefore wait in memory, and a sweep moves them to the event_id table in sorted
 // order, some with each commit.
 //
-// All waiting IDs are also in the packs after the 'indexed' cursor. The zero value reloads them from there, at
-// startup and after a failed transaction.
+// The waiting IDs survive a crash, because their events are stored after the row that the 'indexed' cursor records. The
+// method load rereads them from those events, at startup and after a failed transaction.
 type ids struct {
 	waiting map[string]struct{}
 	through int64    // the ledger row of the most recently added ID
@@ -63,8 +63,9 @@ func (x *ids) add(id string, row int64) {
 	x.waiting[id], x.through = struct{}{}, row
 }
 
-// seek looks up IDs in the index. The returned function reports whether one of them is indexed or waiting, and is
-// valid until the next call of move. seek modifies the slice that it is given.
+// seek looks up the given IDs in the index. The returned function takes one of those IDs and reports whether it is
+// known, either in the index or in memory. It is valid until the next call of move. seek modifies the slice that it is
+// given.
 func (x *ids) seek(ctx context.Context, tx *sql.Tx, sought ...string) (has func(id string) bool, err error) {
 	if err := x.load(ctx, tx); err != nil {
 		return nil, err
@@ -89,8 +90,8 @@ func (x *ids) has(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
 	return err == nil && has(id), err
 }
 
-// keepUp advances the sweep in proportion to the IDs that a commit added. It starts a sweep once the number of waiting
-// IDs reaches the given threshold.
+// keepUp moves IDs from memory to the index, sweepPace of them for each ID that the commit added. If no sweep (a sorted
+// pass over the IDs in memory) is under way, it starts one only when their number reaches the given threshold.
 func (x *ids) keepUp(ctx context.Context, tx *sql.Tx, added, most int) (err error) {
 	if len(x.sweep) == 0 {
 		if len(x.waiting) < most {

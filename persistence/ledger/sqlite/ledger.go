@@ -54,8 +54,8 @@ func (l *Ledger) withWriter(f func(*sql.DB) error) error {
 	return f(l.w)
 }
 
-// Record stores observations and dead letters in one transaction. It returns which observations were duplicates,
-// and the IDs of the dead letters.
+// Record stores events and dead letters (inputs that could not be converted to events) in one transaction. It returns
+// which events were duplicates, and the IDs of the dead letters.
 func (l *Ledger) Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error) {
 	err = l.write(ctx, func(tx *sql.Tx) error {
 		if ids, err = storeDeadLetters(ctx, tx, at, dead); err != nil { // do this first, since too many dead letters fail the call

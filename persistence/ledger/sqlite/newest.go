@@ -11,9 +11,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Newest reads the values by which two copies of a ledger are compared. It returns the highest row number of the
-// ledger at path, and the last event of its newest pack or, if row is not 0, of the pack that ends at row. Both are
-// zero for a missing file or a format without packs. It does not modify the file.
+// Newest reads the values by which two copies of a ledger are compared, without modifying the file at path. It returns
+// the highest row number, and the last event of one pack (a database row that holds many events). That is the pack that
+// ends at the given row, or the newest pack if row is 0. Both results are zero if the file is missing or its format
+// predates packs.
 func Newest(ctx context.Context, path string, row uint64) (rows uint64, event entropy.LedgerEntry, err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return 0, event, nil

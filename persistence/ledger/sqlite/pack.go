@@ -21,7 +21,7 @@ type stored struct {
 
 	id, entity, typ, correlation, origin string
 
-	prev string // the previous step in its case; "" if there is none or the event arrived out of order
+	prev string // the preceding step among related events; "" if there is none or this event arrived out of order
 	body []byte
 }
 
@@ -110,7 +110,7 @@ func period(pack []stored) (earliest, latest int64) {
 	return earliest, latest
 }
 
-// names returns the distinct entities, types and type families under which a pack is indexed.
+// names returns the distinct entities, event types and type prefixes (such as "job.") under which a pack is indexed.
 func names(pack []stored) (all []string) {
 	for i := range pack {
 		if i == 0 || pack[i].entity != pack[i-1].entity {

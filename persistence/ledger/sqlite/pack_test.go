@@ -28,8 +28,9 @@ func whole(t *testing.T, path string) {
 	succeed(t, sqlite.Verify(ctx, path))
 }
 
-// proves E-1: an ID is deduplicated for exactly as long as its event is stored. This holds even if a sweep is
-// interrupted by a restart, another writer, a failed transaction, or the pruning of part of a pack.
+// proves E-1: an ID is deduplicated for exactly as long as its event is stored. New IDs move gradually from memory to
+// the index. The test interrupts that with restarts, another writer, failed transactions, and pruning that splits a
+// pack of events.
 func TestIDsAreKnown(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ledger.db")
@@ -79,8 +80,8 @@ func TestIDsAreKnown(t *testing.T) {
 	}
 }
 
-// proves E-6: queries return the same counts whether those are stored in pending tallies, in the count tables, or
-// partly in each.
+// proves E-6: queries return the same counts before and after pending counts (tallies) are merged into the statistics
+// tables.
 func TestTallies(t *testing.T) {
 	t.Parallel()
 	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))

@@ -126,7 +126,7 @@ func (r *removal) add(pack []stored, n int) {
 	}
 }
 
-// apply deletes the collected events, and the cases whose last event is among them.
+// apply deletes the collected events. It also forgets each sequence of related events whose last event is among them.
 func (r *removal) apply(ctx context.Context, tx *sql.Tx) error {
 	for _, d := range []struct {
 		from   string

@@ -164,7 +164,7 @@ func TestReferringAnswersAsCopying(t *testing.T) {
 	}
 }
 
-// change runs a SQL statement on a closed ledger's file.
+// change runs a SQL statement directly on a ledger's file, through a separate connection.
 func change(t *testing.T, path, statement string) {
 	t.Helper()
 	db, err := sql.Open("sqlite3", path)

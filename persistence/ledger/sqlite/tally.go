@@ -10,9 +10,10 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
-// tally holds step counts that have not yet been added to the latency and transition tables. Each step has its own
-// pages there, which every call of a bulk import would rewrite. Such a call therefore stores its tally as a single
-// row, and a later call merges many tallies into the tables. Queries read both.
+// tally holds step counts that have not yet been added to the latency and transition tables. Each step's counts are on
+// different pages of those tables, so updating them for every batch of a bulk import would rewrite many pages. Instead,
+// such a batch stores its tally as a single row, and many of those rows are later merged into the tables at once.
+// Queries read both the tables and the stored tallies.
 type tally map[stepKey]*stepCounts
 
 type stepKey struct {
@@ -135,7 +136,8 @@ func (t tally) addToTables(ctx context.Context, tx *sql.Tx) error {
 	return execMany(ctx, tx, "INSERT INTO transition (entity, prev, step, hour, n)"+add, 5, transitions)
 }
 
-// tallied exposes the stored tallies as two CTEs. Names are passed in hexadecimal, to preserve every byte.
+// tallied defines two common table expressions that present the counts not yet merged, passed as JSON, with the columns
+// of the latency and transition tables. Names are passed in hexadecimal, to preserve every byte.
 const tallied = `WITH
 	tallied_latency (entity, step, hour, bucket, n) AS (SELECT CAST(unhex(value ->> 0) AS TEXT), CAST(unhex(value ->> 1) AS TEXT), value ->> 2, value ->> 3, value ->> 4 FROM json_each(?)),
 	tallied_transition (entity, prev, step, hour, n) AS (SELECT CAST(unhex(value ->> 0) AS TEXT), CAST(unhex(value ->> 1) AS TEXT), CAST(unhex(value ->> 2) AS TEXT), value ->> 3, value ->> 4 FROM json_each(?))

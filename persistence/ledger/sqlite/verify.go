@@ -18,7 +18,8 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum returns the CRC-32C of an event's head, with crc zeroed, and its body. It may overwrite scratch.
+// checksum returns the CRC-32C of an event's encoded metadata and body, computed with the field crc set to 0. It may
+// overwrite scratch.
 func (s *stored) checksum(scratch []byte) int64 {
 	plain := *s
 	plain.crc = 0

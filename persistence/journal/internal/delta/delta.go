@@ -1,7 +1,7 @@
 // Package delta encodes a JSON text as its differences from a similar one, the base.
 //
-// A delta is the text with each long part that the base also has replaced by "\x01OFFSET,LENGTH;".
-// Valid JSON never contains that control character. The format is stored, and must not change.
+// A delta is a copy of the text in which each long substring that also occurs in the base is replaced by
+// "\x01OFFSET,LENGTH;". Valid JSON never contains that control character. The format is stored, and must not change.
 package delta
 
 import (
