@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// countingJob appends 1, 2, 3 and so on to its checkpoint until /var/tmp/end exists. At each start it
-// notes that in the checkpoint too, and at its end it checks that no number is missing or repeated.
+// countingJob appends 1, 2, 3 and so on to its checkpoint until /var/tmp/end exists. It also appends the line "start"
+// each time it starts. At the end, it checks that no number is missing or repeated.
 const countingJob = `sh -ec 'cd $ENTROPY_CHECKPOINT_DIR; cp restored/log all || :; echo start >>all; n=$(grep -cv start all || :)
 	until [ -e /var/tmp/end ]; do
 		n=$((n + 1)); echo $n >>all; cp all log; mv log ready/; sleep 5

@@ -130,9 +130,9 @@ func (l *lab) find(out, pattern string) string {
 
 const joinLine = `(echo \S+ \| .*entropy service join \S+)`
 
-// release returns a directory like a release's, with the package of a source tree and its program.
-// It follows the tree's nfpm.yaml with dpkg-deb, because building nfpm and a release's program would
-// take minutes. Manual pages, examples and completion are left out.
+// release builds a Debian package from a source tree and a binary, and returns a directory that is laid out like a
+// published release. It reads the tree's nfpm.yaml but packages the files with dpkg-deb, because building nfpm and a
+// release binary would take minutes. Manual pages, examples and shell completion are left out.
 func release(t *testing.T, version, tree, binary string) string {
 	var spec struct {
 		Scripts  map[string]string
@@ -177,7 +177,7 @@ func shell(t *testing.T, dir, script string, env ...string) {
 	}
 }
 
-// current returns the release of this source tree, in a directory called 9.
+// current packages this source tree as version 9, and returns the release directory, which is also named 9.
 func current(t *testing.T) string { return release(t, "9", "..", program.Entropy(t)) }
 
 // bare returns the path of the unpackaged binary, in a file named entropy.

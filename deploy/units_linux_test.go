@@ -47,7 +47,7 @@ while True: s.accept()[0].sendall(b"forwarded\n")'`)
 	first.run("entropy submit --name noexec --worker lab-2 -- /mnt/x/true")
 	first.until("entropy explain noexec | grep 'mounted noexec'")
 
-	// Without the agent, nothing evacuates these jobs: init's SIGTERM ends them.
+	// The agent is stopped before the shutdown, so it cannot hand these jobs back. They get init's SIGTERM, and must still rerun.
 	for name, trap := range map[string]string{"dies": "", "traps": `trap "exit 0" TERM;`} {
 		first.run(`mkdir -p b; cd b; entropy sbatch --ship -w lab-2 -J ` + name + ` --wrap '` + trap +
 			` [ -z "$SLURM_RESTART_COUNT" ] || exec echo again; echo begun; sleep 9999 & wait'`)
@@ -147,7 +147,8 @@ func TestUnitsWhoseDataMoves(t *testing.T) {
 	m.run("sudo entropy service install", tested)
 }
 
-// Jobs use a slow mount that the boot does not wait for, and a service that stops at once.
+// A job survives a reboot although it depends on a mount and on another service. The service stops as soon as the
+// shutdown begins. The mount is slow to come back, and the boot does not wait for it.
 func TestUnitsAmongMountsAndServices(t *testing.T) {
 	for name, install := range map[string]string{"package": installPackage + "sudo entropy service install", "bare": "sudo ./entropy service install"} {
 		t.Run(name, func(t *testing.T) {
@@ -172,7 +173,8 @@ func TestUnitsAmongMountsAndServices(t *testing.T) {
 	}
 }
 
-// Short jobs fail as soon as a service stops, before the worker is asked to evacuate.
+// At a shutdown, a service that short jobs need may stop before the worker is asked to evacuate. The jobs that exit
+// with an error in between must not end as failed.
 func TestUnitsUnderShortJobsAtAShutdown(t *testing.T) {
 	m := newLab(t, "container").boot("1", bare(t))
 	m.run(`printf '[Service]\nRuntimeDirectory=db\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' | sudo tee /etc/systemd/system/db.service

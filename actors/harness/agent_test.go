@@ -25,10 +25,10 @@ type agent struct {
 	claiming bool
 	drain    bool
 	known    uint64                 // version of the directives
-	claimed  []entropy.AssignmentID // neither started nor given back
+	claimed  []entropy.AssignmentID // assignments neither started nor given back
 
-	ahead   []entropy.Assignment // claimed ahead
-	vacated []entropy.Held       // finished runs whose slots no job claimed ahead has taken yet
+	ahead   []entropy.Assignment // jobs prefetched before a slot is free
+	vacated []entropy.Held       // finished runs whose slots have not yet gone to a prefetched job
 	hungry  bool                 // a run has ended since the last claim
 
 	claimSent time.Duration     // when the newest claim was first sent

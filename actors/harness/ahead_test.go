@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// claimAhead configures a history with many short jobs on few workers, so that a queue forms.
+// claimAhead configures a simulation in which workers prefetch jobs. It has many short jobs on few workers, so that a
+// queue forms.
 func (s *shape) claimAhead() {
 	s.ahead, s.hosts, s.slots, s.jobs = true, 1+s.hosts%2, min(s.slots, 2), 40+s.jobs
 	s.longestRun, s.horizon, s.keyed, s.isolating = time.Second, 5*time.Second+s.horizon/4, s.keyed/8, s.isolating/8
@@ -18,7 +19,7 @@ func (s *shape) claimAhead() {
 
 func (a *agent) free() int { return a.h.slots - a.h.taken() - len(a.claimed) + a.h.grants.Running() }
 
-// vacate notes the end of a run, whose result is not on disk yet.
+// vacate offers the slot of a finished run to a prefetched job, without waiting for the run's result to reach the disk.
 func (a *agent) vacate(h entropy.Held) {
 	if a.w.shape.ahead {
 		a.vacated, a.hungry = append(a.vacated, h), true
@@ -26,7 +27,7 @@ func (a *agent) vacate(h entropy.Held) {
 	}
 }
 
-// lacksAhead returns how many jobs the next claim should request ahead of free slots.
+// lacksAhead returns how many jobs the next claim should prefetch, in addition to those for free slots.
 func (a *agent) lacksAhead() int {
 	if !a.hungry || len(a.ahead) > a.h.slots {
 		return 0
@@ -34,8 +35,8 @@ func (a *agent) lacksAhead() int {
 	return 2 * a.h.slots
 }
 
-// succeed gives the slots of ended runs to jobs that were claimed ahead. Unlike a real worker it
-// also tries those that have expired.
+// succeed gives the slots of finished runs to prefetched jobs. Unlike a real worker, it also tries jobs whose ACK
+// timeout has passed.
 func (a *agent) succeed() {
 	for a.inc != 0 && !a.drain && len(a.ahead) > 0 && len(a.vacated) > 0 && a.free() > 0 {
 		item, last := a.ahead[0], len(a.vacated)-1
@@ -49,7 +50,7 @@ func (a *agent) succeed() {
 	}
 }
 
-// countAhead counts the answer to the ACK of a job that was claimed ahead.
+// countAhead tallies whether the control plane accepted or refused the ACK of a prefetched job.
 func (a *agent) countAhead(ended []entropy.Held, err *entropy.Error) {
 	switch {
 	case len(ended) == 0:

@@ -58,15 +58,16 @@ func (k *checker) published(j *invariant.Job, artifacts []entropy.Artifact) {
 	}
 }
 
-// expired checks that a lease lasted its TTL of listening time.
+// expired checks that a lease did not expire early. A full TTL must have passed since each renewal, counting only the
+// time in which the control plane could receive messages.
 func (k *checker) expired(j *invariant.Job) {
 	decided := k.notesOf(j.ID).ticked
 	for _, r := range k.renewals[j.Live] {
 		if r.at > decided || !r.promised {
 			continue // the renewal arrived while the expiry was being written, or the worker was never told of it
 		}
-		// Allow two ticks of the listening clock plus the journal's rounding to milliseconds, and two more ticks for
-		// each period in which the control plane was not listening.
+		// The control plane measures leases with a clock that advances in ticks. Allow two ticks plus the journal's
+		// rounding to milliseconds, and two more ticks for each time that the control plane was down or paused.
 		tolerance := 250*time.Millisecond + time.Duration(k.gaps(r.at, decided))*200*time.Millisecond
 		if since := k.listening(r.at, decided); since < k.w.shape.ttl-r.less-tolerance {
 			k.w.fail("L-3", "the lease of %s %s ended %s of listening time after its renewal at %s; the TTL is %s",

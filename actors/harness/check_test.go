@@ -25,9 +25,9 @@ type checker struct {
 // span is a stretch of time; until is 0 while it lasts.
 type span struct{ from, until time.Duration }
 
-// jobNotes is what the harness knows about a job besides its model.
+// jobNotes is what the harness knows about a job in addition to the shared checker's invariant.Job.
 type jobNotes struct {
-	givenAway []string // operations that ended a wait for its silent worker
+	givenAway []string // IDs of the retry operations that made the job stop waiting for its lost worker
 	submitted time.Duration
 	moved     time.Duration // when the job last changed
 	ticked    time.Duration // when its actor last looked at its lease
@@ -105,8 +105,8 @@ func (k *checker) listening(a, b time.Duration) (sum time.Duration) {
 	return sum
 }
 
-// gaps returns how often the control plane resumed listening between a and b, or so shortly before a that its clock had
-// not ticked yet.
+// gaps returns how often the control plane came back from a crash or a pause between times a and b. It includes a
+// return just before a, when the control plane's lease clock may not have ticked yet.
 func (k *checker) gaps(a, b time.Duration) (n int) {
 	for _, s := range k.listened[1:] {
 		if a-200*time.Millisecond < s.from && s.from <= b {

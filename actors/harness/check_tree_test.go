@@ -35,7 +35,8 @@ const (
 
 var treeStates = []hard{ChildrenAgain, HeardAgain, MailWaited, CancelDescended, BelowSuccess, SpawnRaced, Borrowed, Snoozed}
 
-// Trees finish under gates, reservations and quotas, and keep their invariants under every fault.
+// Trees of parent and child jobs finish despite reserved slots, reserved workers and quotas, and keep their invariants
+// under every fault.
 func TestHarnessTrees(t *testing.T) {
 	n := count(testenv.Count(16, 500), 6)
 	total := sum{tally: make(tally.Counts[hard])}
@@ -88,7 +89,7 @@ func (j *journal) JobEvents(ctx context.Context, id entropy.JobID, first, last u
 	return events, err
 }
 
-// event updates the forest with a committed job event.
+// event records a committed job event in the model of the job trees, and checks it.
 func (f *forest) event(j *invariant.Job, e *entropy.JobEvent) {
 	w, a := f.w, &e.Attrs
 	switch e.Type {
@@ -158,7 +159,8 @@ func (f *forest) checkDescendants(bound time.Duration) {
 	}
 }
 
-// checkSent checks that an acknowledged message is durable, and follows its sender's last one.
+// checkSent checks that an acknowledged message is in the journal, and has a higher number than its sender's previous
+// message.
 func (f *forest) checkSent(to entropy.JobID, body string, number, last uint64) {
 	if stored := f.mail[to]; number <= last || number > uint64(len(stored)) || stored[number-1] != body {
 		f.w.fail(mailKept, "%s was acknowledged as message %d of %s, after %d; the journal has %s", body, number, to, last, stored)

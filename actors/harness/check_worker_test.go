@@ -32,7 +32,7 @@ type beats struct {
 	told             uint64            // the false sequence number used by the StaleHeartbeat mutant
 
 	renewing map[entropy.AssignmentID][]*renewal // renewals that have not yet reached the job's actor
-	promised map[uint64][]*renewal               // by the heartbeat's number
+	promised map[uint64][]*renewal               // the renewals that each heartbeat made, keyed by number(incarnation, seq)
 }
 
 func (c *control) heard(id entropy.WorkerID) *beats {
@@ -102,8 +102,8 @@ func (c *control) beat(id entropy.WorkerID, b *entropy.Heartbeat) {
 	}
 }
 
-// renew models how a job's actor handles a renewal. A renewal that is queued behind the lease's expiry is too late, and
-// reattaches the worker instead.
+// renew models how a job's actor handles a renewal. If the actor has already ended the lease, the renewal is not
+// recorded; the actor treats it as a request to reattach the attempt instead.
 func (c *control) renew(r *job.Renew) {
 	m, k := c.heard(r.WorkerID), c.w.check
 	waiting := m.renewing[r.AssignmentID]
@@ -171,12 +171,12 @@ func (w *world) unfenced(r entropy.CompleteRequest) entropy.CompleteRequest {
 	return r
 }
 
-// registered checks an answered registration.
+// registered checks that a confirmed registration is in the journal.
 func (k *checker) registered(h *host, r *entropy.Registered) {
 	k.Promised("the registration of "+string(h.id), k.Worker(h.id).Incarnation >= r.Incarnation)
 }
 
-// granted checks an assignment that a worker was told of.
+// granted checks that an assignment that a worker received is in the journal, and that it requires an ACK.
 func (k *checker) granted(a *entropy.Assignment) {
 	if a.Grant.Slots > 0 {
 		k.w.fail("INV-13", "%s is granted to a worker that takes no grants", a.JobID)
@@ -184,7 +184,7 @@ func (k *checker) granted(a *entropy.Assignment) {
 	k.Promised("the grant of "+string(a.AssignmentID), k.Assignment(a.JobID, a.AssignmentID) != nil)
 }
 
-// acked checks an answered ACK.
+// acked checks that a confirmed ACK is in the journal.
 func (k *checker) acked(a *entropy.Assignment) {
 	m := k.Assignment(a.JobID, a.AssignmentID)
 	k.Promised("the ACK of "+string(a.AssignmentID), m != nil && m.Acked)
@@ -224,7 +224,7 @@ func (k *checker) progress() {
 		k.stuck()
 	}
 	if k.w.ctl == nil || k.w.ctl.plane.paused || k.w.shape.steps > 0 {
-		return // after a step the wall clock may be mistrusted for a minute
+		return // after the wall clock jumps, the control plane may delay timers for a minute
 	}
 	bound := 2*s.ttl + 3*s.heartbeat + 10*time.Second // the extra time covers 5 s pauses after rejected writes
 	if k.w.forest != nil {
@@ -312,7 +312,7 @@ func (w *world) patience() time.Duration {
 		slots += h.slots
 	}
 	attempts := 6*(w.shape.jobs+4)/slots + 6
-	if w.forest != nil { // its limits may let only one job run
+	if w.forest != nil { // the policy for job trees may let only one job run at a time
 		attempts = 6 * len(w.check.Jobs())
 	}
 	return 5*time.Minute + time.Duration(attempts)*(max(w.shape.longestRun, longest*w.shape.ttl)+10*time.Second)

@@ -24,8 +24,9 @@ type conductor struct {
 	over  bool          // the history has ended: everything is dead
 }
 
-// gate blocks a goroutine at the end of a wait. It is numbered when the wait begins, while the goroutine runs alone,
-// because goroutines that wake at the same instant reach their gates in any order.
+// gate blocks a goroutine that has finished waiting for something, until the conductor lets it run. Goroutines that
+// wake at the same instant reach their gates in any order. To keep runs deterministic, a gate therefore gets its number
+// earlier: before the goroutine starts to wait, while it is the only one running.
 type gate struct {
 	number uint64
 	plane  *plane
@@ -58,8 +59,9 @@ func newConductor(rng *rand.Rand) *conductor {
 	return &conductor{bell: make(chan struct{}, 1), rng: rng, step: func(*gate) {}}
 }
 
-// enter begins a wait of a goroutine of p. Calling wait ends it, and reports
-// whether the plane still lives.
+// enter creates a gate for a goroutine of the simulated process p. Call it before the goroutine blocks or starts. The
+// goroutine calls the returned function when it wakes. That function blocks until it is the goroutine's turn, and
+// reports whether p is still alive.
 func (c *conductor) enter(p *plane) (wait func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -35,8 +35,7 @@ func (c conducting) Enter() func() {
 	return func() { wait() }
 }
 
-// Deliver writes the message into the trace; before that it sometimes lets
-// others run.
+// Deliver records an actor's message in the trace and for the checker. It sometimes lets other goroutines run first.
 func (c conducting) Deliver(actor string, msg any) {
 	w, p := c.c.w, c.c.plane
 	if !w.con.alive(p) {
@@ -125,7 +124,8 @@ func (w *world) pauseControl() {
 	if c == nil || c.plane.paused {
 		return
 	}
-	// A gap of less than half a heartbeat may count as listening.
+	// Pause for more than half a heartbeat interval. The control plane may not notice a shorter pause, and would count
+	// it against the leases.
 	d := w.between(w.shape.heartbeat/2+200*time.Millisecond, 2*w.shape.ttl)
 	w.note("the control plane is stopped for %s", d)
 	w.tally[tally.ControlPaused]++

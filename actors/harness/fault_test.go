@@ -27,7 +27,7 @@ func (w *world) takeIOError() ioError {
 	return e
 }
 
-// scheduleFaults chooses random times and targets for the faults of the first phase.
+// scheduleFaults chooses random times and targets for the faults, which all occur before shape.horizon.
 func (w *world) scheduleFaults() {
 	often := func(n int, f func()) {
 		for range n {
@@ -91,8 +91,9 @@ func (w *world) cutLink(l *simnet.Link) {
 	w.note("%s is cut off (%d) until %s", l.Name, side, until)
 }
 
-// isolate sometimes disconnects a host that has just started a job for longer than a lease, which stresses the
-// invariants most. It returns how long the job should run, also longer than a lease, or 0 if the host stays connected.
+// isolate is called when a host has just started a job. It sometimes disconnects the host for longer than a lease TTL,
+// which stresses the invariants most. It then returns how long the job should run, which is also longer than a TTL. It
+// returns 0 if the host stays connected.
 func (w *world) isolate(h *host) time.Duration {
 	if !w.chaos || !w.chance(w.shape.isolating) {
 		return 0
@@ -116,7 +117,8 @@ func (w *world) cutAll() {
 	w.cutLink(&w.client.link)
 }
 
-// stepClock sets the control plane's wall clock back, and corrects it before the wrong time should be trusted.
+// stepClock sets the control plane's wall clock back. It corrects the clock within a minute, before the control plane
+// would accept the new time.
 func (w *world) stepClock() {
 	by := -w.between(3*time.Second, 2*time.Hour)
 	w.note("the wall clock is set back by %s", by)

@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// takeGrants configures a history with short jobs that are mostly alike and mostly succeed.
+// takeGrants configures a simulation in which workers accept grants, which are assignments that may start without an
+// ACK. Its jobs are short, mostly alike, and mostly succeed.
 func (s *shape) takeGrants() {
 	s.maxRunning = []int{0, 0, 0, 2, 12}[s.jobs%5]
 	s.grants, s.ahead, s.hosts, s.jobs = true, true, 1+s.hosts%3, 80+s.jobs
@@ -22,7 +23,8 @@ func (s *shape) takeGrants() {
 	s.cuts, s.late, s.slowSync = s.cuts/3, s.late/4, s.slowSync/4
 }
 
-// makeAlike gives most jobs the same demands, so that they share a pool.
+// makeAlike gives most jobs the same requirements, so that their grants share one pool of slots on a worker; see
+// entropy.Grant.
 func (w *world) makeAlike(s *entropy.JobSpec) {
 	if !w.shape.grants || w.chance(.1) {
 		return
@@ -42,7 +44,8 @@ func (cl *client) startLimited() {
 	}, func(any, error) { cl.start() })
 }
 
-// acceptsGrants is false for the second host, which only claims ahead.
+// acceptsGrants reports whether the host accepts assignments that start without an ACK. The second host never does, so
+// that plain prefetching is tested alongside.
 func (h *host) acceptsGrants() bool { return h.w.shape.grants && h.id != "w2" }
 
 // takeGrants queues the grants among the assignments of the newest claim, and returns the others.
@@ -85,8 +88,8 @@ func (w *world) disturb(h *host, id entropy.JobID) {
 	w.after(nil, 0, faults[w.rng.IntN(len(faults))])
 }
 
-// registerLate delivers the delayed registration of an agent that died before it had any job.
-// The live agent does not hear of it for a while.
+// registerLate delivers a delayed registration from an earlier agent process, which died before it had any job. It then
+// cuts the host's link, so that the live agent does not learn for a while that it has been superseded.
 func (h *host) registerLate() {
 	r := h.registration(nil)
 	q := &request{w: h.w, link: &h.link, from: h.plane, what: "late registration", ctx: as(entropy.RoleWorker, string(h.id)), limit: timeout,
@@ -117,7 +120,8 @@ func (h *host) advance() {
 	}
 }
 
-// reportStart sends the ACK of a grant that still runs after a while.
+// reportStart reports the start of a granted job with an ACK, if the job is still running after a delay. A shorter
+// job's completion reports its start.
 func (a *agent) reportStart(item *entropy.Assignment) {
 	a.later(a.w.shape.longestRun/2, func() {
 		if a.inc != 0 && a.h.running(item.AssignmentID) != nil {

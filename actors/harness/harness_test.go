@@ -137,7 +137,8 @@ func TestHarness(t *testing.T) {
 	t.Logf("%d histories, %d events, %d turns, %s of virtual time in %s: %.0f histories/s, hash %x; the slowest is seed %d with %s\n%s",
 		total.n, total.events, total.turns, total.virtual.Round(time.Second), wall.Round(time.Millisecond), float64(total.n)/wall.Seconds(),
 		total.hash, total.slowest.seed, total.slowest.wall.Round(time.Millisecond), total.tally.Table(hardStates))
-	// Eight of the hard states occur in at most about one history in 20, so only the full-size run must reach them all.
+	// Eight of the hard-to-reach states occur in about one simulation in 20 or fewer, so only the full-size run must
+	// reach them all.
 	missing := total.tally.Rare(hardStates, 1)
 	if !t.Failed() && (n >= 500 && len(missing) > 0 || n >= 24 && len(missing) > 8) {
 		t.Errorf("these hard states were never reached, so little was shown of them: %q", missing)

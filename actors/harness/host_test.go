@@ -31,14 +31,14 @@ type host struct {
 	spool   []*entry
 	spoolID string
 	spooled uint64
-	started map[entropy.AssignmentID]bool // on disk
+	started map[entropy.AssignmentID]bool // the assignments that were ever started; survives a reboot
 	decided map[entropy.AssignmentID]entropy.Verdict
 
 	grants   simgrant.Queue
 	recalled uint64 // see entropy.Directives.Recall
 }
 
-// run is one execution.
+// run is one execution of an assignment on a host.
 type run struct {
 	held     entropy.Held
 	spec     *entropy.JobSpec
@@ -52,7 +52,7 @@ type entry struct {
 	completion entropy.Completion
 	durable    bool
 	staged     bool // its artifacts are at the control plane
-	attached   bool // they were sent with a completion
+	attached   bool // its artifacts were sent inline with a completion
 	detached   bool // its output is no longer sent with a completion
 	sending    bool
 	agent      *agent // the agent that was running when the entry was created
@@ -150,7 +150,8 @@ func (h *host) inventory() []entropy.Held {
 	return held
 }
 
-// taken counts the runs that take a slot as far as the worker is concerned.
+// taken counts the runs that occupy a slot in the worker's own accounting, which leaves out actors and their
+// descendants.
 func (h *host) taken() (n int) {
 	for _, r := range h.runs {
 		if !h.w.check.Job(r.held.JobID).InTree() {
@@ -198,7 +199,7 @@ func (h *host) start(a *entropy.Assignment, trust time.Duration) {
 	}
 }
 
-// killLead is how long before its trust deadline a run is killed.
+// killLead is a safety margin. A job that must not outlive its lease is killed this long before run.trust.
 const killLead = 200 * time.Millisecond
 
 // guard ends a run before its lease can expire at the control plane.
@@ -210,7 +211,7 @@ func (h *host) guard(r *run) {
 	})
 }
 
-// keepContract kills a run that must stop once its lease can no longer be relied on.
+// keepContract kills a run with the DisconnectStop policy if its lease is about to expire.
 func (h *host) keepContract(r *run) {
 	if h.w.mutant == ContractIgnored {
 		r.trust = h.w.now() + time.Hour
@@ -246,7 +247,7 @@ func (h *host) exit(r *run) {
 	default:
 		c.ExitCode = &code
 		if s.grants {
-			c.Usage = &entropy.Usage{Wall: entropy.Duration(s.longestRun / 8)} // too low, so that many grants wait
+			c.Usage = &entropy.Usage{Wall: entropy.Duration(s.longestRun / 8)} // understate the run time, so that grants queue up on the host
 		}
 		if len(r.spec.Artifacts) > 0 {
 			content := contentOf(r.held.JobID)
@@ -308,7 +309,8 @@ func (h *host) wakeAgent() {
 	}
 }
 
-// forget deletes a spool entry, which only a decision of the control plane allows.
+// forget deletes a result from the spool. The checker requires that the control plane has given its verdict on the
+// result.
 func (h *host) forget(e *entry) {
 	h.w.check.Forgotten(&e.completion)
 	h.spool = slices.DeleteFunc(h.spool, func(o *entry) bool { return o == e })

@@ -200,7 +200,7 @@ func (j *journal) commit(batch []*appending) {
 	}
 }
 
-// inform calls the taps with what was committed, in order.
+// inform passes the committed changes, in order, to the callbacks that were registered with Tap.
 func (j *journal) inform(batch []*appending) {
 	var changes []entropy.Change
 	for _, a := range batch {

@@ -19,7 +19,7 @@ const (
 	ContractIgnored   mutant = "contract-ignored"    // a job that must stop runs on when its lease cannot be trusted
 
 	// Mutants for grants.
-	GrantNeverExpires mutant = "grant-never-expires" // a grant starts however late it is
+	GrantNeverExpires mutant = "grant-never-expires" // a granted job starts even after its start deadline
 	PoolIgnored       mutant = "pool-ignored"        // a pool runs one job more than it has slots
 	StartedReturned   mutant = "started-returned"    // a grant is returned after its start
 

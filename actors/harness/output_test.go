@@ -18,7 +18,7 @@ type outputs struct {
 
 func outputOf(a entropy.AssignmentID) string { return "output of " + string(a) }
 
-// attachment returns what the next completion of an entry carries, or nil.
+// attachment returns the output and files to send inline with a spooled result, or nil.
 func (a *agent) attachment(e *entry) *entropy.Attachment {
 	if !a.w.shape.ahead {
 		return nil

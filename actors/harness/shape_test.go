@@ -9,7 +9,7 @@ import (
 type shape struct {
 	hosts, jobs, slots int
 	ttl, heartbeat     time.Duration
-	horizon            time.Duration // length of the first phase
+	horizon            time.Duration // how long faults are injected
 	longestRun         time.Duration
 	order              order
 	lag                float64
@@ -36,8 +36,8 @@ type shape struct {
 	held                                 float64
 	policies                             int
 
-	ahead      bool // workers claim ahead
-	grants     bool // some workers also take grants
+	ahead      bool // workers prefetch jobs before a slot is free
+	grants     bool // some workers also start jobs without an ACK; see entropy.Grant
 	maxRunning int  // limit of the default queue, or 0 for no limit
 }
 

@@ -36,7 +36,7 @@ func (w *world) note(format string, args ...any) {
 	}
 }
 
-// turn takes note of which gate was opened, and when.
+// turn adds a scheduling decision to the hash: the number of the gate whose goroutine runs next, and the time.
 func (t *trace) turn(gate uint64, at time.Duration) {
 	t.mix(gate)
 	t.mix(uint64(at))

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 )
 
-// forest is the part of a history in which jobs are actors. Each attempt submits the job's
-// children, sends to its parent, and receives until its children have ended.
+// forest models the trees of parent and child jobs in a simulation whose jobs are actors. Each attempt submits the
+// job's children, sends messages to its parent, and receives messages until its children have ended.
 type forest struct {
 	w       *world
 	scripts map[entropy.JobID]*script
@@ -40,7 +40,8 @@ func newForest(w *world) *forest {
 		mail: map[entropy.JobID][]string{}, ended: map[entropy.JobID]time.Duration{}}
 }
 
-// limit sets a policy with limits that parents alone could use up.
+// limit sets a policy with limits so tight that waiting parent jobs could use them up and leave no room for their
+// children.
 func (f *forest) limit() {
 	w, slots := f.w, 0
 	for _, h := range w.hosts {
@@ -77,7 +78,8 @@ func (f *forest) plant(sub *entropy.Submission, at time.Duration) {
 // caller repeats a request until its outcome is known.
 type caller func(what string, do func(context.Context, *actors.System) (any, error), then func(any, error))
 
-// send sends the messages of one sender from number n on, each after the answer to the last.
+// send sends one sender's messages, starting with the nth. It sends each only after the previous one was acknowledged.
+// The argument last is the number that the mailbox gave the previous message.
 func (f *forest) send(call caller, from string, to entropy.JobID, n int, last uint64, then func()) {
 	if n > messages {
 		then()
@@ -138,7 +140,8 @@ func (f *forest) start(h *host, r *run, exit func()) {
 	a.spawn(f.scriptOf(a.job))
 }
 
-// end lets the run exit, unless only a cancel may end it.
+// end finishes the attempt's script. The run sometimes snoozes, and otherwise exits. In a tree that will be canceled,
+// it keeps running instead of exiting, unless its script is detached.
 func (a *attempt) end() {
 	switch {
 	case a.w.chance(.1):

@@ -79,8 +79,8 @@ func (cl *client) prioritize(id entropy.JobID) {
 	}, func(j *invariant.Job) bool { return j.Fold.Priority() == priority }, func() {})
 }
 
-// treat runs an operation on a job. Once the operation is acknowledged, so(j) must be true of the job's durable state,
-// unless the job has ended.
+// treat runs an operation on a job. Once the operation is acknowledged, it checks that the job's durable state
+// satisfies the predicate `so`, unless the job has ended.
 func (cl *client) treat(verb string, id entropy.JobID, do func(ctx context.Context, s *actors.System) (*entropy.Job, error), so func(j *invariant.Job) bool, then func()) {
 	cl.call(verb+" "+string(id), func(ctx context.Context, s *actors.System) (any, error) {
 		return do(ctx, s)
@@ -140,7 +140,8 @@ func (k *checker) hasCPUs(j *invariant.Job, w entropy.WorkerID) {
 	}
 }
 
-// retryLimit returns the policy's limit of retries, or 0 while it may be exceeded.
+// retryLimit returns the policy's limit on concurrent retries. It returns 0, which disables the check, while the limit
+// may legitimately be exceeded.
 func (k *checker) retryLimit() int {
 	if k.w.now()-k.governed < 5*time.Second || !k.settled() {
 		return 0 // lowering the limit does not stop retries in progress
@@ -148,8 +149,8 @@ func (k *checker) retryLimit() int {
 	return k.policy.MaxRetrying
 }
 
-// settled reports whether every retry slot in use was requested normally. A preempted, released or reattached job keeps
-// its slot without a request.
+// settled reports whether every job that counts against the limit on concurrent retries was admitted under that limit.
+// A preempted, released or reattached job continues without being admitted again, and so may exceed the limit.
 func (k *checker) settled() bool {
 	for _, o := range k.Jobs() {
 		if o.Fold.Retried() && (o.Fold.PreemptRequested || o.Assignments[len(o.Assignments)-1] != o.Live && o.Live != nil) {

@@ -64,7 +64,7 @@ func (w *world) name(prefix string) string {
 	return fmt.Sprintf("%s%d", prefix, w.names)
 }
 
-// after has f run on p when d has passed, unless p has died.
+// after runs f after the delay d as part of the simulated process p, unless p has been killed by then.
 func (w *world) after(p *plane, d time.Duration, f func()) {
 	wait := w.con.enter(p)
 	time.AfterFunc(d, func() {
@@ -97,7 +97,7 @@ type report struct {
 	broken  *violation // nil if every invariant held
 	tail    []string   // the last lines of the trace, oldest first
 	all     []string   // every line, if asked for
-	hash    uint64     // of every message, append and turn
+	hash    uint64     // hash of every message, append and scheduling decision
 	turns   int
 	events  int // number of journaled events
 	virtual time.Duration
@@ -110,8 +110,8 @@ type options struct {
 	seed    uint64
 	mutant  mutant
 	trees   bool // jobs are actors
-	ahead   bool // jobs are short and many, and workers claim ahead
-	grants  bool // like ahead, but some workers take grants
+	ahead   bool // jobs are short and many, and workers prefetch them
+	grants  bool // like ahead, but some workers start jobs without an ACK
 	verbose bool // keep the whole trace
 }
 

@@ -21,8 +21,8 @@ type agent struct {
 	claimed  []entropy.AssignmentID // assignments neither started nor returned
 	joining  []entropy.Held         // claimed members of multi-node jobs, waiting for the other members
 
-	ahead    []entropy.Assignment // jobs claimed ahead of a free slot
-	vacated  []entropy.Held       // finished runs whose slots no job claimed ahead has taken yet
+	ahead    []entropy.Assignment // jobs prefetched before a slot is free
+	vacated  []entropy.Held       // finished runs whose slots have not yet gone to a prefetched job
 	runEnded bool                 // a run has ended since the last claim
 
 	claimSent time.Duration // when the newest claim was first sent
@@ -38,7 +38,7 @@ func (wk *worker) startAgent() {
 	a.register()
 }
 
-// alive reports whether this process still runs, in this session.
+// alive reports whether this agent process is still running and has not registered again since the given session began.
 func (a *agent) alive(session int) bool { return a.wk.agent == a && a.session == session }
 
 // timeout is how long an answer is awaited.
@@ -207,7 +207,7 @@ func (a *agent) drop(id entropy.AssignmentID) {
 	a.claim()
 }
 
-// withdraw ends a member that was told to stop before it started.
+// withdraw ends a member of a multi-node job that was told to stop before it started.
 func (a *agent) withdraw(d entropy.StopDirective) {
 	i := slices.IndexFunc(a.joining, func(h entropy.Held) bool { return h.AssignmentID == d.AssignmentID })
 	if i >= 0 {

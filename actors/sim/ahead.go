@@ -19,10 +19,11 @@ func (a *agent) free() int {
 	return a.wk.slots - len(a.wk.runs) - len(a.claimed) + a.wk.grants.Running()
 }
 
-// vacate notes the end of a run, whose result is not on disk yet.
+// vacate makes the slot of a finished run available to a prefetched job, without waiting for the run's result to reach
+// the disk.
 func (a *agent) vacate(h entropy.Held) { a.vacated, a.runEnded = append(a.vacated, h), true }
 
-// lacksAhead returns how many jobs the next claim requests ahead of free slots.
+// lacksAhead returns how many jobs the next claim prefetches, in addition to those for free slots.
 func (a *agent) lacksAhead() int {
 	if !a.runEnded || len(a.ahead) > a.wk.slots {
 		return 0
@@ -30,8 +31,8 @@ func (a *agent) lacksAhead() int {
 	return 2 * a.wk.slots
 }
 
-// fillVacatedSlots gives the slots of ended runs to jobs that were claimed ahead. Unlike a real worker it
-// also tries those that have expired.
+// fillVacatedSlots gives the slots of finished runs to prefetched jobs. Unlike a real worker, it also tries jobs whose
+// ACK timeout has passed.
 func (a *agent) fillVacatedSlots() {
 	for a.inc != 0 && len(a.ahead) > 0 && len(a.vacated) > 0 && a.free() > 0 {
 		item, last := &a.ahead[0], len(a.vacated)-1
@@ -45,7 +46,8 @@ func (a *agent) fillVacatedSlots() {
 	}
 }
 
-// earmark sets aside the jobs that a new claim requests ahead, and answers the claim unless it must wait.
+// earmark has the planner set aside the jobs that a new claim asks to prefetch. If no regular assignment is being made
+// for the claim, earmark answers it, provided that it got prefetched jobs or wanted no others.
 func (c *control) earmark(s *session, cl *openClaim) {
 	if p, ok := c.planner.(*planner.Planner); ok && cl.wantMore > 0 {
 		for _, m := range p.Earmark(s.id, cl.wantMore, c.newAssignment, c.now()) {
@@ -63,7 +65,7 @@ func (c *control) earmark(s *session, cl *openClaim) {
 	}
 }
 
-// confirm assigns and starts a job that was claimed ahead, if the planner agrees.
+// confirm handles the ACK of a prefetched job. It assigns and starts the job if the planner agrees.
 func (c *control) confirm(s *session, m *entropy.AckRequest, asked time.Duration) {
 	p, ok := c.planner.(*planner.Planner)
 	if !ok {

@@ -13,7 +13,7 @@ type checker struct {
 	*invariant.Checker
 	w         *world
 	times     []*jobTimes                             // by the index of the job
-	renewedAt map[*invariant.Assignment]time.Duration // in listening time
+	renewedAt map[*invariant.Assignment]time.Duration // the value of listened() at each lease's last renewal
 	beats     map[entropy.WorkerID]lastBeat
 	startedAt time.Duration // when the control plane last started
 
@@ -35,7 +35,7 @@ type jobTimes struct {
 type lastBeat struct {
 	of               *control
 	incarnation, seq uint64
-	promised         time.Duration // listening time from which its answer renewed the leases
+	promised         time.Duration // when the renewed leases begin according to the reply, as a value of checker.listened
 }
 
 func newChecker(w *world) *checker {
@@ -71,7 +71,7 @@ func (k *checker) timesOf(j *invariant.Job) *jobTimes {
 	return k.times[j.Index]
 }
 
-// beforeJobEvent traces an event, notes its time and counts the hard states it shows.
+// beforeJobEvent traces an event, records its time, and counts the hard-to-reach states that it shows.
 func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e entropy.JobEvent) {
 	w, a := k.w, &e.Attrs
 	if w.trace.on {
@@ -89,8 +89,8 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e entropy
 	}
 }
 
-// starts checks the start of a run. A host counts as suspended until its first
-// timer after it resumes.
+// starts checks the start of a run. A host that resumes from suspend cannot stop an expired run until a timer fires, so
+// it counts as suspended until then.
 func (k *checker) starts(wk *worker, a *entropy.Assignment, r *run) {
 	k.Started(&invariant.Run{Assignment: a, Worker: entropy.WorkerID(wk.link.Name), Over: func() bool { return r.over },
 		Suspended: func() bool { return k.w.now < wk.frozenUntil+2*firstTimer }}, wk.slots)
@@ -181,7 +181,8 @@ func (k *checker) listened() time.Duration {
 	return k.listenSum + k.w.now - k.listenFrom
 }
 
-// renewed records that a worker's message renewed a lease. at is its arrival, in listening time.
+// renewed records that a worker's message renewed a lease. The argument at is the value of k.listened() when the
+// message arrived.
 func (k *checker) renewed(by entropy.WorkerID, h entropy.Held, at time.Duration) {
 	m := k.Assignment(h.JobID, h.AssignmentID)
 	if m == nil {

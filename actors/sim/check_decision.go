@@ -87,7 +87,8 @@ func (k *checker) woken(m *jobTimes, j *entropy.Job, d *entropy.Decision) {
 	}
 }
 
-// checkReassignAfter checks that a silent worker kept its job for ReassignAfter, counting only listening time.
+// checkReassignAfter checks that a silent worker kept its job for ReassignAfter. Time in which the control plane was
+// down or paused does not count.
 func (k *checker) checkReassignAfter(j *entropy.Job) {
 	const tolerance = 10 * time.Millisecond
 	k.w.tally[SilentGivenUp]++
@@ -98,7 +99,8 @@ func (k *checker) checkReassignAfter(j *entropy.Job) {
 	}
 }
 
-// leaseEnds checks that a lease lasted its TTL of listening time.
+// leaseEnds checks that an expired lease lasted its full TTL. Time in which the control plane was down or paused does
+// not count.
 func (k *checker) leaseEnds(j *entropy.Job, m *entropy.EndLease) {
 	l := j.Lease
 	if m.Cause != entropy.CauseLeaseExpired || l == nil {
@@ -138,7 +140,7 @@ func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice)
 		}
 		for _, q := range free {
 			if k.w.cfg.Ahead && q.Priority() <= j.Priority() {
-				continue // it may be, or have been, earmarked for another worker
+				continue // another worker may have prefetched q
 			}
 			if !taken[q.ID] && !c.jobs[q.ID].granting && key(&k.w.policy, q) < key(&k.w.policy, j) &&
 				sameDemand(&q.Spec, &j.Spec, k.w.policy.Gates) && !q.Excludes(w.ID) && !slices.Contains(q.FailedOn(), w.ID) {

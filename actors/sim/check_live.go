@@ -44,7 +44,7 @@ func (k *checker) advances(c *control) {
 	}
 }
 
-// advance fails the run if a job was able to progress for the whole bound but did not.
+// advance fails the simulation if a job has been able to progress for longer than k.bound() but has not.
 func (k *checker) advance(c *control, rooms map[entropy.WorkerID]*room, j *invariant.Job) {
 	t := k.timesOf(j)
 	switch {
@@ -111,7 +111,8 @@ func claimable(rooms map[entropy.WorkerID]*room, j *entropy.Job) bool {
 	return missing <= 0
 }
 
-// gated reports whether a gate keeps slots from j for higher-priority jobs. LIV-3 limits how long that may last.
+// gated reports whether the policy reserves slots for jobs of a higher priority than j's. Such a job may wait while
+// slots are free, but must still finish before the simulation's deadline (LIV-3).
 func (k *checker) gated(j *entropy.Job) bool {
 	return slices.ContainsFunc(k.w.policy.Gates, func(g entropy.Gate) bool { return j.Spec.Priority < g.Priority })
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
-// joined notes that the ACK of a member was answered, which renews its lease as of its arrival.
+// joined records that the control plane confirmed the ACK of a member of a multi-node job. That renews the member's
+// lease from the time at which the ACK arrived.
 func (k *checker) joined(by entropy.WorkerID, h entropy.Held, at time.Duration) {
 	if m := k.Assignment(h.JobID, h.AssignmentID); m != nil {
 		k.renewed(by, h, max(at, k.renewedAt[m])) // a heartbeat may have come since

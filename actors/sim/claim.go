@@ -4,11 +4,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// openClaim is the newest claim of a worker's agent and its answer.
+// openClaim holds a worker's newest request for jobs, and the reply to it.
 type openClaim struct {
 	seq      uint64
 	want     int
-	wantMore int // jobs requested ahead; 0 once handled
+	wantMore int // number of jobs to prefetch; 0 once handled
 	ahead    []entropy.Assignment
 	granting int    // assignments being committed
 	grants   bool   // the worker accepts jobs that start without an ACK
@@ -69,7 +69,8 @@ func (s *session) openClaim(m *entropy.ClaimRequest, reply func(any, error)) {
 	s.c.wantMatch()
 }
 
-// replay answers with the original set, each assignment marked live or revoked.
+// replay answers a repeated claim with the assignments of the first reply. Those that have ended since are marked as
+// revoked.
 func (s *session) replay(m *entropy.ClaimRequest, items []entropy.Held, reply func(any, error)) {
 	out := &entropy.ClaimReply{}
 	for _, h := range items {

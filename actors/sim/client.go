@@ -170,7 +170,8 @@ func (cl *client) operate() {
 	})
 }
 
-// patrol periodically resumes workers that failed their probation, once the faults have stopped.
+// patrol runs periodically once the faults have stopped. It resumes the workers that are quarantined, which happens
+// again if a worker loses a job soon after being resumed.
 func (cl *client) patrol() {
 	for _, wk := range cl.w.workers {
 		if cl.w.check.Worker(wk.id).Fold.Quarantined {

@@ -6,7 +6,7 @@ import "time"
 // of the host's wall clock only once that has been stable for settleTime (H-12). Until then it is unsettled, and
 // timers for absolute times do not fire.
 type clock struct {
-	base      time.Time // the steady time at since
+	base      time.Time // this clock's reading at the virtual time in the field since
 	since     time.Duration
 	diff      time.Duration // last observed offset of the wall clock
 	diffSince time.Duration
@@ -28,7 +28,7 @@ func (c *control) startClock() {
 	}
 }
 
-// now is the steady time.
+// now returns the control plane's steady time, which ignores a jump of the wall clock until the new time has settled.
 func (c *control) now() time.Time {
 	return c.clock.at(c.w.now)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
-// One history in clonesEvery has cloned workers, as do all histories of mutants that only a clone can expose.
+// clonesEvery sets how often a simulation has cloned workers: one in this many does. Simulations of the mutants
+// BootTrusted and CopyAdmitted always do, because only a clone exposes those bugs.
 const clonesEvery = 6
 
 // The kinds of clone, as the Side of a FaultClone.
@@ -20,8 +21,8 @@ const (
 	sameKernel // a copy of the directory, as in a second container
 )
 
-// planClones adds clones to the planned faults. It draws from a source of its own, so that
-// histories without clones do not change.
+// planClones adds cloned workers to the planned faults. It uses its own random source, so that it does not affect the
+// other random choices for a seed.
 func (w *world) planClones() {
 	r := drawing{rand.New(rand.NewPCG(w.cfg.Seed, 0x636c6f6e6573))}
 	if r.IntN(clonesEvery) != 0 && !w.mutant(BootTrusted) && !w.mutant(CopyAdmitted) {
@@ -117,8 +118,8 @@ func (w *world) cloneAt(h entropy.WorkerHost) *worker {
 	return nil
 }
 
-// cloneAdmitted checks that a clone that does not look like a reboot gets a worker's name only
-// after the holder was silent for a whole lease.
+// cloneAdmitted checks that a clone took over a worker's name only after the previous holder was silent for a whole
+// lease TTL. A clone that cannot be told from a reboot of the original is exempt.
 func (k *checker) cloneAdmitted(c *worker) {
 	const tolerance = 10 * time.Millisecond
 	last, heard := k.beats[c.id]

@@ -26,7 +26,7 @@ func (c *control) exec(principal string, id entropy.JobID, cmd entropy.JobComman
 
 // decide processes one command as the real control plane does: decide, append, apply, and only then reply.
 func (c *control) decide(a *actor, principal string, cmd entropy.JobCommand, then outcome) {
-	if _, ends := cmd.(entropy.EndLease); ends && c.mayStart(a) { // its timer ends it later
+	if _, ends := cmd.(entropy.EndLease); ends && c.mayStart(a) { // the worker may still start this grant; the lease timer ends it later
 		then(entropy.Decision{Repeat: true}, nil)
 		return
 	}
@@ -114,7 +114,7 @@ func (c *control) committed(a *actor, before *entropy.Job) {
 	}
 }
 
-// judge reports a job's outcome to its worker, if that is on probation (W-8).
+// judge records a job's outcome for its worker, if the worker is on probation after a quarantine (W-8).
 func (c *control) judge(a *actor, before *entropy.Job) {
 	l := before.Lease
 	if l == nil || !l.Acked || a.job.Lease != nil {

@@ -18,7 +18,7 @@ type Config struct {
 	Trace   bool  // record a readable trace; without it, Report.Tail is empty
 	Tail    int   // how many of the last events to keep for the report; 0 means 50
 
-	grants bool // with Ahead: most jobs are alike, and some workers take grants
+	grants bool // with Ahead: most jobs are alike, and some workers start jobs without an ACK
 	swarm  bool // the seed chooses the planner
 }
 

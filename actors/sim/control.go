@@ -27,10 +27,10 @@ type control struct {
 	doing        map[string]bool                   // operations in progress
 	retryWaiters []*actor                          // jobs waiting for a slot under the retry limit, in order
 
-	listenBase time.Duration // listening time at listenFrom
+	listenBase time.Duration // the value of listening() at the virtual time listenFrom
 	listenFrom time.Duration
 	reboots    map[entropy.WorkerID]time.Duration
-	matching   bool // a match is due
+	matching   bool // a call of match is scheduled
 	ticks      int
 }
 
@@ -43,7 +43,7 @@ type actor struct {
 	granting bool // a lease is being granted
 
 	assignment entropy.AssignmentID
-	renewedAt  time.Duration // listening time
+	renewedAt  time.Duration // the value of control.listening() at the lease's last renewal
 	ackBy      time.Duration // 0 once ACKed
 	leaseTimer uint64
 	wakeTimer  uint64
@@ -53,7 +53,8 @@ type actor struct {
 	crew       crew
 }
 
-// startControl starts the process: it recovers, sweeps, and then serves.
+// startControl starts the control plane process. It recovers its state from the disk and starts its timers before it
+// serves requests.
 func (w *world) startControl() {
 	c := &control{w: w, jobs: make(map[entropy.JobID]*actor), reboots: make(map[entropy.WorkerID]time.Duration),
 		waiting: make(map[entropy.JobID][]entropy.JobID), doing: make(map[string]bool), listenBase: w.disk.listening, listenFrom: w.now}
@@ -126,8 +127,8 @@ func (h *head) recoverWorker() *entropy.Worker {
 	return must(entropy.DecodeWorker(h.record))
 }
 
-// heardBefore returns the latest listening time at which a worker may have been heard before the restart: its last
-// saved heartbeat, plus an allowance for unsaved ones. See onHeard.
+// heardBefore returns the latest time, on the clock of c.listening, at which a worker may have made contact before the
+// restart. That is its last saved heartbeat plus an allowance for unsaved ones. See onHeard.
 func (c *control) heardBefore(id entropy.WorkerID) time.Duration {
 	if c.w.mutant(RestartForgets) {
 		return c.w.disk.heard[id]
@@ -155,7 +156,7 @@ func (c *control) pause(d time.Duration) {
 			return
 		}
 		if !c.w.mutant(ListeningIgnored) {
-			c.listenFrom += d // a pause this long does not count as listening time
+			c.listenFrom += d // the pause must not count against leases
 		}
 		c.w.check.listens(true)
 		c.w.note("control goes on")
@@ -262,7 +263,8 @@ func (c *control) withFleetState(j *entropy.Job, cmd entropy.JobCommand) entropy
 	return cmd
 }
 
-// silence returns the listening time since a worker was last heard, or 0 if its heartbeat is not overdue.
+// silence returns the time since a worker last made contact, excluding control plane downtime. It returns 0 if the
+// worker's heartbeat is not overdue.
 func (c *control) silence(id entropy.WorkerID) time.Duration {
 	s := c.session(id)
 	silence := c.listening() - s.heard

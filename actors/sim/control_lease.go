@@ -99,7 +99,8 @@ func (c *control) rewake(a *actor) {
 	}
 }
 
-// waitTime returns the current time for a job's timers: steady time, unless a mutant uses the wall clock.
+// waitTime returns the current time for a job's timers. That is c.now(), which ignores jumps of the wall clock, except
+// under the WallTimers mutant.
 func (c *control) waitTime(a *actor) time.Time {
 	if c.w.mutant(WallTimers) && !wakesAtAbsoluteTime(a.job) {
 		return c.w.wall()
@@ -188,7 +189,7 @@ func (c *control) wakeTime(a *actor) time.Time {
 	if wakesAtAbsoluteTime(a.job) || !at.Equal(a.wokenFor) {
 		return now
 	}
-	if at.After(now) || !c.settled() { // a deadline must not fire on an unsettled clock
+	if at.After(now) || !c.settled() { // after a clock jump, a later time could wrongly trigger the job's deadline
 		return at
 	}
 	return now

@@ -11,7 +11,7 @@ import (
 // crew is the control plane's in-memory state for the members of a running multi-node job. A restart loses it.
 type crew struct {
 	of        entropy.AssignmentID                   // the attempt that the other fields describe
-	heard     map[entropy.AssignmentID]time.Duration // listening time of their newest renewals
+	heard     map[entropy.AssignmentID]time.Duration // the value of control.listening() at each member's last renewal
 	gathering entropy.Gathering
 	joining   []*joiner
 }
@@ -20,7 +20,7 @@ type crew struct {
 type joiner struct {
 	s     *session
 	held  entropy.Held
-	asked time.Duration // listening time of its arrival
+	asked time.Duration // the value of checker.listened() when the ACK arrived
 	reply func(any, error)
 }
 
@@ -66,7 +66,8 @@ func (c *control) join(a *actor, m *joiner) {
 	c.accept(a, m, entropy.Ack{Places: places}, all...)
 }
 
-// strand disconnects a member before it learns that its job has started, until about when its lease expires.
+// strand disconnects the worker of a multi-node job's member before it learns that the job has started. The worker
+// stays disconnected until about the time at which its lease expires.
 func (c *control) strand(s *session) {
 	l := &c.host(s).link
 	l.cut(2, c.w.now+c.w.shape.ttl+c.w.between(0, c.w.shape.heartbeat))
@@ -128,7 +129,8 @@ func (c *control) recoverCrew(a *actor) {
 // settleRenewal sets the lease's renewal time to that of the least recently heard member.
 func (a *actor) settleRenewal() { a.renewedAt = a.crew.heard[a.quietest()] }
 
-// quietest returns the assignment of the least recently renewed running member, or the lease's if there is none.
+// quietest returns the assignment ID of the running member whose last renewal is the oldest. If the job has no running
+// members, it returns the ID of the job's own assignment.
 func (a *actor) quietest() (id entropy.AssignmentID) {
 	for _, m := range a.job.Members() {
 		if m.End == "" && (id == "" || a.crew.heard[m.AssignmentID] < a.crew.heard[id]) {

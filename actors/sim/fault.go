@@ -49,8 +49,8 @@ func (f Fault) String() string {
 	return fmt.Sprintf("#%d at %.3fs: %s (for %s, worker %d, side %d)", f.number, f.At.Seconds(), f.Kind, f.For, f.Worker+1, f.Side)
 }
 
-// planFaults draws the times and targets of the first phase's faults. It uses its own random source, so that omitting
-// one fault does not change the others.
+// planFaults chooses random times and targets for the faults. It uses its own random source, so that omitting one fault
+// does not change the others.
 func (w *world) planFaults() []Fault {
 	r := rand.New(rand.NewPCG(w.cfg.Seed, 0x6661756c74))
 	s := &w.shape
@@ -62,7 +62,7 @@ func (w *world) planFaults() []Fault {
 		}
 	}
 	plan(s.crashes, FaultCrash, 100*time.Millisecond, 2*s.ttl)
-	plan(s.pauses, FaultPause, s.heartbeat/2, 2*s.ttl) // a gap of less than half a heartbeat may count as listening
+	plan(s.pauses, FaultPause, s.heartbeat/2, 2*s.ttl) // a real control plane may not notice a pause of under half a heartbeat
 	plan(s.powerCuts, FaultPower, time.Second, 10*time.Second)
 	plan(s.agentCrashes, FaultAgent, 50*time.Millisecond, s.ttl)
 	plan(s.reboots, FaultReboot, time.Second, 2*s.ttl)

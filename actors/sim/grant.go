@@ -14,7 +14,8 @@ func (s *shape) favorGrants() {
 	s.failing, s.breaking, s.refusing = s.failing/4, s.breaking/8, s.refusing/8
 }
 
-// acceptsGrants is false for the second worker, which only claims ahead.
+// acceptsGrants reports whether the worker accepts assignments that start without an ACK. The second worker never does,
+// so that plain prefetching is tested alongside.
 func (wk *worker) acceptsGrants() bool { return wk.w.cfg.grants && wk.id != "w2" }
 
 // disturb sometimes cancels a job that was just granted, or suspends its worker. Randomly timed faults rarely coincide
@@ -29,7 +30,8 @@ func (w *world) disturb(wk *worker, id entropy.JobID) {
 	}
 }
 
-// advance starts or gives back the grants that are due. Heartbeats and completions report the starts.
+// advance starts the granted jobs for which a slot is free, and gives back those that have expired or were recalled. It
+// sends no ACKs: the control plane learns of the starts from heartbeats and completions.
 func (wk *worker) advance() {
 	if !wk.acceptsGrants() {
 		return
@@ -93,7 +95,8 @@ func (s *session) recalled() uint64 {
 // mayStart reports whether a job has a grant that its worker may still start.
 func (c *control) mayStart(a *actor) bool { return a != nil && a.job.Granted() && c.w.now < a.ackBy }
 
-// awaitRecall delays the answer about a canceled or held job until it can no longer start.
+// awaitRecall delays the reply to a cancel or hold request for as long as a worker could still start the job under a
+// grant, which needs no ACK.
 func (c *control) awaitRecall(id entropy.JobID, answer func()) {
 	if a := c.jobs[id]; c.mayStart(a) && (a.job.CancelRequested || a.job.Held) {
 		c.after(10*time.Millisecond, func() { c.awaitRecall(id, answer) })

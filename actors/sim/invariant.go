@@ -1,7 +1,7 @@
 package sim
 
 // The invariants that the checker enforces, by their IDs in the specification. INV-15 (actions) and INV-16 (analytics)
-// concern components downstream of the outbox. Those are not simulated and have their own tests.
+// concern components that consume the journal's published events. Those are not simulated and have their own tests.
 const (
 	Durability        = "INV-1"  // everything acknowledged is in the journal
 	Contiguity        = "INV-2"  // sequence numbers and versions have no gaps, and events decode correctly
@@ -36,7 +36,7 @@ const (
 	DependenciesKept = "J-10"  // no job starts before its dependencies are satisfied
 	ContractKept     = "J-11"  // a job with the stop policy never runs twice at once; a silent worker keeps a job for ReassignAfter
 	HeldStays        = "J-14"  // a held job is not assigned
-	ListeningTime    = "L-3"   // a lease lasts its TTL of listening time
+	ListeningTime    = "L-3"   // a lease lasts its full TTL, not counting control plane downtime
 	IncarnationRises = "L-5"
 	NameKept         = IncarnationRises // a clone cannot take a live worker's name
 	SpoolFirst       = "W-4"            // nothing is reported before it is on the worker's disk

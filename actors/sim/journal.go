@@ -20,7 +20,7 @@ type disk struct {
 
 	operations map[string]bool // completed operations
 
-	listening time.Duration // as of the last save
+	listening time.Duration // the value of control.listening() at the last save
 	heard     map[entropy.WorkerID]time.Duration
 
 	failNext    bool // the next commit fails
@@ -29,8 +29,8 @@ type disk struct {
 	slowUntil   time.Duration
 }
 
-// head is an entity's projection, written together with its events. If shape.bytes is set, recovery uses the encoded
-// record; otherwise it uses the immutable state itself.
+// head is an entity's current state, which is written together with its events. If shape.bytes is set, recovery decodes
+// the record field; otherwise it clones the job or worker field.
 type head struct {
 	version uint64
 	job     *entropy.Job
@@ -39,7 +39,7 @@ type head struct {
 	spec    []byte // set for jobs only
 }
 
-// claimSet is the newest claim of a worker that was granted anything.
+// claimSet identifies a worker's newest claim that received assignments, and lists them.
 type claimSet struct {
 	incarnation, seq uint64
 	items            []entropy.Held

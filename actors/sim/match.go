@@ -28,7 +28,7 @@ func (c *control) newPlanner() {
 	}
 }
 
-// wantMatch schedules a match. Calls at the same instant are coalesced.
+// wantMatch schedules a call of match, which assigns queued jobs. Requests at the same instant share one call.
 func (c *control) wantMatch() {
 	if c.matching {
 		return

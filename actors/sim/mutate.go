@@ -75,8 +75,8 @@ func (w *world) mutateComplete(j *entropy.Job, m entropy.Complete) (*entropy.Job
 	return j, m
 }
 
-// unmutate returns the job to apply the decided events to. That is the mutated job if its state differs, since the
-// original would reject them, and otherwise the original, which has the true spec.
+// unmutate returns the job to which the decided events are applied. Normally that is the original j, which has the true
+// spec. If mutate changed the job's state, j would reject the events, so the mutated job is used.
 func (w *world) unmutate(j, mutated *entropy.Job, d *entropy.Decision) *entropy.Job {
 	if first := &d.Events[0]; w.mutant(PreemptionCounted) && first.Type == entropy.JobPreempted {
 		first.Attrs.Counted = entropy.CountLoss

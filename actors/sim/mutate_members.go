@@ -11,8 +11,8 @@ import (
 
 var severalMutants = []Mutant{MembersPiecemeal, JoinEarly, MemberOutlives, LateJoin, HostsHoarded}
 
-// hoard divides the ready workers among the pending multi-node jobs, and returns the share of the first job that has
-// enough.
+// hoard implements the HostsHoarded mutant. It divides the ready workers among the pending multi-node jobs, and returns
+// the share of the first job that has enough workers to start.
 func (c *control) hoard(ready []planner.Ready) []planner.Ready {
 	var waiting []*actor
 	for _, a := range c.order {

@@ -22,7 +22,8 @@ type reference struct {
 	taken   []taken
 }
 
-// taken is a lease, or a choice that is not confirmed (Assignment is "").
+// taken is the capacity that a job holds on a worker. Its assignment is "" if the planner has chosen the job but the
+// lease is not confirmed yet.
 type taken struct {
 	job        *entropy.Job
 	assignment entropy.AssignmentID

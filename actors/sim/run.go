@@ -38,7 +38,8 @@ func (wk *worker) start(a *entropy.Assignment, trust time.Duration) {
 	}
 }
 
-// killLead is how long before run.trust a run is killed.
+// killLead is a safety margin. A job that must not outlive its lease is killed this long before run.trust, the time
+// until which the worker can rely on the lease.
 const killLead = 200 * time.Millisecond
 
 // term returns when to send SIGTERM, so that SIGKILL after the full grace period still precedes r.trust (L-2).
@@ -158,7 +159,8 @@ func (wk *worker) wakeAgent() {
 	}
 }
 
-// forget deletes a spool entry, which only a decision of the control plane allows.
+// forget deletes a result from the spool. The checker requires that the control plane has given its verdict on the
+// result.
 func (wk *worker) forget(e *entry) {
 	wk.w.check.Forgotten(&e.completion)
 	wk.spool = slices.DeleteFunc(wk.spool, func(o *entry) bool { return o == e })

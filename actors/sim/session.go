@@ -17,7 +17,7 @@ type session struct {
 	queue []func(release func())
 
 	beatSeq uint64
-	heard   time.Duration // listening time of the last sign of life
+	heard   time.Duration // the value of control.listening() at the worker's last contact
 	met     bool          // heard from since the control plane started
 	stops   []entropy.StopDirective
 	claim   *openClaim
@@ -142,8 +142,9 @@ func (s *session) onHeard() error {
 	return nil
 }
 
-// overlooked returns how much a restart could overestimate the silence of a worker that is heard now, because a full
-// disk keeps the old timestamp. The heartbeat reply deducts this from the renewal (H-3, L-3).
+// overlooked returns by how much a restarted control plane could overestimate this worker's silence. That happens when
+// a full disk prevents saving the time of the worker's last contact. The worker's leases would then expire early, so
+// the heartbeat reply tells it to shorten them by this amount (H-3, L-3).
 func (s *session) overlooked() time.Duration {
 	if s.c.w.mutant(DeductionForgotten) {
 		return 0

@@ -38,7 +38,8 @@ func (w *world) drawSeveral() {
 	}
 }
 
-// One history in severalEvery has multi-node jobs, as do all histories of the severalMutants.
+// severalEvery sets how often a simulation has multi-node jobs: one in this many does. Simulations of the mutants in
+// severalMutants always do.
 const severalEvery = 8
 
 // drawNodes turns s into a multi-node job, if enough workers could run it.
@@ -46,7 +47,8 @@ func (w *world) drawNodes(s *entropy.JobSpec) {
 	if s.Tenant == "t0" { // its limit of GPUs could keep such a job waiting for ever
 		s.Tenant = "t1"
 	}
-	// Do not share hosts if a worker may be on probation, where it runs one job at a time.
+	// Members may share a host only if no worker is ever quarantined. After a quarantine, a worker runs one job at a
+	// time for a while.
 	n := &entropy.Nodes{Most: 4, Wait: entropy.Duration(w.between(0, 2*time.Second)), Share: w.shape.operated == 0 && w.chance(.25)}
 	s.Nodes = n
 	places := 0
@@ -65,8 +67,9 @@ func (w *world) drawNodes(s *entropy.JobSpec) {
 		n.Least = 1 + w.rng.IntN(n.Most)
 	}
 	s.Disconnect = entropy.Disconnect{Worker: entropy.DisconnectStop}
-	// Each heartbeat must renew the lease before the grace period has to start. Otherwise, with the shortest leases,
-	// some member would always be stopped.
+	// A worker sends SIGTERM one grace period before the lease would expire. Keep the grace period short enough for the
+	// next heartbeat to renew the lease first. Otherwise, with the shortest leases, some member would always be
+	// stopped.
 	s.Grace = min(s.Grace, entropy.Duration(trusted(w.shape.ttl)-killLead-w.shape.heartbeat-200*time.Millisecond))
 	if w.chance(w.shape.saving) {
 		s.Checkpoint = &entropy.CheckpointPolicy{}
@@ -161,7 +164,7 @@ func (wk *worker) saves(r *run) {
 	if r.spec.Checkpoint == nil || r.rank > 0 {
 		return
 	}
-	wk.at(max((r.started+r.exits)/2, r.started+5*time.Second), func() { // a job is not asked to grow before then
+	wk.at(max((r.started+r.exits)/2, r.started+5*time.Second), func() { // a younger job is never restarted on more hosts
 		if a := wk.agent; !r.over && a != nil && a.inc != 0 {
 			a.w.request(&wk.link, &saveRequest{a.inc, r.held}, func(any, error) {})
 		}

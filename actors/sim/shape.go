@@ -12,7 +12,7 @@ type shape struct {
 	workers, jobs  int
 	slots          int // maximum per worker
 	ttl, heartbeat time.Duration
-	horizon        time.Duration // length of the first phase
+	horizon        time.Duration // how long faults are injected
 	longestRun     time.Duration
 	bytes          bool // round-trip every event and record through JSON
 

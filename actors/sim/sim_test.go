@@ -60,8 +60,8 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// The checker detects each disabled safeguard within 1,000 histories. Each invariant, except Crash and
-// IncarnationRises, is the first that some mutant violates.
+// The checker detects each mutant (a disabled safeguard) within 1,000 simulations. Every invariant except Crash and
+// IncarnationRises must be the one that catches at least one mutant, which shows that its check works.
 func TestMutantsAreCaught(t *testing.T) {
 	measured(t)
 	testenv.SkipUnderRace(t)
@@ -85,9 +85,9 @@ func TestMutantsAreCaught(t *testing.T) {
 	}
 }
 
-// catchingSeeds holds a seed that catches each mutant that takes long to catch from seed 1.
-// The quick tier starts there. An outdated entry costs time, because the search goes on
-// with the other seeds; go test -v -run TestMutantsAreCaught prints the current ones.
+// catchingSeeds speeds up the quick test tier. For some mutants, a search from seed 1 takes long to find a violation,
+// so the quick tier starts at the seed listed here. An outdated entry only costs time, because the search continues
+// with the other seeds. To print the current seeds, run go test -v -run TestMutantsAreCaught.
 var catchingSeeds = map[Mutant]uint64{
 	"preemption-counted":    20,
 	"late-after-ack":        17,

@@ -16,7 +16,7 @@ func (w *world) drawSpec(i int) entropy.JobSpec {
 			Backoff:     entropy.Duration(w.between(100*time.Millisecond, 2*time.Second)),
 			BackoffCap:  entropy.Duration(w.between(2*time.Second, 5*time.Second)),
 			LostTimeout: entropy.Duration(w.between(5*time.Second, 30*time.Second))}}
-	if w.cfg.grants && w.chance(.9) { // alike, so that they share a pool
+	if w.cfg.grants && w.chance(.9) { // make the jobs alike, so that their grants share one pool of slots
 		s.Priority, s.Retry.MaxLosses = 0, 0
 		return s
 	}

@@ -37,13 +37,13 @@ type worker struct {
 	spool   []*entry
 	spoolID string
 	spooled uint64
-	started map[entropy.AssignmentID]bool // on disk
+	started map[entropy.AssignmentID]bool // the assignments that were ever started; survives a reboot
 
 	grants   simgrant.Queue
 	recalled uint64 // see entropy.Directives.Recall
 }
 
-// run is one execution.
+// run is one execution of an assignment on a worker.
 type run struct {
 	held      entropy.Held
 	spec      *entropy.JobSpec

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
-// world is one history in progress. It is used by one goroutine.
+// world is the state of one history, which is a simulated run from one seed. It is used by one goroutine.
 type world struct {
 	cfg   Config
 	rng   *rand.Rand
@@ -166,9 +166,9 @@ func (w *world) run() {
 	}
 }
 
-// settleTimeout returns how long a healed cluster may take to become idle (LIV-3). It allows for every job to use all its
-// attempts, serially if only one worker can run it, and to wait for the longest backoff, for the wall clock to settle,
-// and for a lost worker.
+// settleTimeout returns how long the cluster may take to become idle once the faults have stopped (LIV-3). It allows
+// for every job to use all its attempts, one job at a time if limits or scarce resources may force that. It adds time
+// for the longest backoff, for the wall clock to settle, and for jobs that wait for a lost worker.
 func (w *world) settleTimeout() time.Duration {
 	slots := 0
 	for _, wk := range w.workers {

@@ -17,7 +17,8 @@ const KindAction = "action"
 // and the idempotency key; see [NewActionID].
 type ActionID string
 
-// AttemptID identifies one attempt of an action. It is a fencing token: the executor's reports carry it.
+// AttemptID identifies one attempt of an action. The executor's reports carry it as a fencing token, so that a report
+// on an earlier attempt is not mistaken for one on the current attempt.
 type AttemptID string
 
 // ActionState is the lifecycle state of an action.

@@ -118,7 +118,8 @@ func (a *Action) cancel(at actionAttrs, now time.Time) ([]core.Event, error) {
 	return a.newEvent(ActionCanceledType, at, now)
 }
 
-// Ready reports whether the action's own state allows an order to be issued now.
+// Ready reports whether a new attempt may be offered to the executors now. It considers only the action's own state,
+// not rate limits or other actions.
 func (a *Action) Ready(now time.Time) bool {
 	return (a.State == ActionRequested || a.State == ActionRetrying) && a.Live() == nil && now.Before(a.Deadline) && (a.RetryAt == nil || !now.Before(*a.RetryAt))
 }

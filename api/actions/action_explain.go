@@ -28,8 +28,8 @@ const (
 	HurdleNoExecutor = "no_executor" // no executor accepts the order
 )
 
-// Explain reports why the action has not run, based only on its own state. Further causes come from the dispatcher
-// for a queued action, and from the bus for one that waits for an executor.
+// Explain reports why the action has not run, based only on its own state. The caller adds the causes that lie
+// elsewhere: the dispatcher knows why an action is queued, and the message bus knows why no executor accepts it.
 func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	x := ActionExplanation{ActionID: a.ID, State: a.State, Causes: []jobs.Hurdle{}}
 	add := func(code, fix, format string, args ...any) {

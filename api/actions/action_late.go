@@ -10,7 +10,8 @@ import (
 // HurdleLateSuccess is the hurdle code for an action whose executor reported success after the action had ended.
 const HurdleLateSuccess = "late_success"
 
-// ReplayForcer is implemented by services that can replay a dead letter despite a late success.
+// ReplayForcer is implemented by services that can replay a failed action's dead letter even if an executor later
+// reported that the action had succeeded.
 type ReplayForcer interface {
 	// ForceReplay is like ReplayDeadLetter of [ActionService], but does not return CodeConflict
 	// if an executor has reported that it did the work.

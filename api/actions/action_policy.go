@@ -18,8 +18,8 @@ type CommandPolicy struct {
 	// is then issued for BreakFor (0 means 30 s), after which one trial order decides whether the breaker closes.
 	BreakAfter int           `json:"break_after,omitempty"`
 	BreakFor   core.Duration `json:"break_for,omitzero"`
-	// Executor selects the executor of a command that is built into the control plane. "" means a subscriber with a
-	// token for the command, if there is one.
+	// Executor selects who runs a command that is built into the control plane. "" means an external executor if one
+	// has a token for the command, and otherwise the control plane.
 	Executor CommandExecutor `json:"executor,omitempty"`
 }
 

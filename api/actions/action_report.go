@@ -116,8 +116,9 @@ func (a *Action) Report(typ, id string, r ActionReport, now time.Time) ([]core.E
 	return events, v, nil
 }
 
-// reportedAttempt returns the attempt that a report refers to, or nil. A report without an attempt ID refers to the live
-// attempt, unless another executor is bound to it, and otherwise to the sender's last attempt.
+// reportedAttempt returns the attempt that a report refers to, or nil. If the report has no attempt ID, it uses the
+// first of these that exists: a live attempt that no other executor has accepted, the sender's last attempt, or the
+// action's last attempt.
 func (a *Action) reportedAttempt(r *ActionReport) *ActionAttempt {
 	if r.AttemptID != "" {
 		return a.attempt(r.AttemptID)

@@ -14,7 +14,8 @@ import (
 // Action is a recorded request to execute a command once. It is a [core.Document]: its state is built by applying
 // its events, which only its actor writes.
 //
-// Invariant: only the last attempt can be live. Once the state is terminal, only evidence events are added.
+// Invariant: only the last attempt can be live. Once the state is terminal, only action.evidence events are added; they
+// record late reports without changing the outcome.
 type Action struct {
 	ID      ActionID     `json:"id"`
 	Version uint64       `json:"version"`
@@ -272,7 +273,8 @@ func (a *Action) applyStart(e *core.Event, at *actionAttrs) error {
 	return nil
 }
 
-// applyEnd applies an evidence event, or an event that ends an attempt or the action.
+// applyEnd applies an event that ends an attempt or the action, or one that only records a late report
+// (action.evidence).
 func (a *Action) applyEnd(e *core.Event, at *actionAttrs) error {
 	t := a.attempt(at.AttemptID)
 	if at.AttemptID != "" && t == nil {

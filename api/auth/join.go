@@ -18,7 +18,7 @@ type JoinRequest struct {
 	// Keyring is the version of the cluster's keyring that the worker holds on disk
 	// and uses; 0 when it has none.
 	Keyring uint64 `json:"keyring,omitempty"`
-	// Authority is the value of Registered.Authority that prompted this call, or 0. If it is set, the response may
+	// Authority is the CA version (Registered.Authority) that prompted this call, or 0. If it is set, the response may
 	// contain a different CA from the one that the worker knows.
 	Authority uint64 `json:"authority,omitempty"`
 	// CSR requests the worker's client certificate; see [CertificateRequest]. It is "" if the control plane does not
@@ -36,8 +36,8 @@ type Joined struct {
 	// a rotation VERSION.KEY[,KEY]. Other keys are derived from it. It is sent over
 	// TLS, on loopback, or under --insecure only.
 	ClusterKey string `json:"cluster_key"`
-	// Authority is the value of Registered.Authority that corresponds to CA. It is 0 if an enrolled worker did not set
-	// JoinRequest.Authority; CA is then the one under which the worker joined.
+	// Authority is the version of the CA in this response; see Registered.Authority. It is 0 if an enrolled worker did
+	// not set JoinRequest.Authority. The CA field then holds the CA that was current when the worker first joined.
 	Authority uint64 `json:"authority,omitempty"`
 	// Certificate is the PEM certificate issued for the request's CSR.
 	Certificate string `json:"certificate,omitempty"`

@@ -15,7 +15,7 @@ type MemberState string
 // The states of a member.
 const (
 	MemberAlive  MemberState = "alive"
-	MemberFailed MemberState = "failed" // stopped responding; its leases determine the consequences
+	MemberFailed MemberState = "failed" // stopped responding; its leases decide what happens to its jobs
 	MemberLeft   MemberState = "left"   // left gracefully
 )
 

@@ -17,8 +17,8 @@ import (
 const (
 	// HeaderSignature carries the call's [Signature]. It is sent in addition to the worker's key.
 	HeaderSignature = "Entropy-Signature"
-	// HeaderSignFor is set on a 401 response if the call was replayed, or was signed for the wrong run or time. Its
-	// value is the [Run] to sign for.
+	// HeaderSignFor is set on a 401 response if the call was replayed, or if its signature names the wrong control
+	// plane process or time. Its value is the [Run] that the worker must use when it signs the call again.
 	HeaderSignFor = "Entropy-Sign-For"
 )
 

@@ -10,8 +10,9 @@ import (
 	"encoding/hex"
 )
 
-// HeaderRunKey carries the offer of a [RunKey]. If it is present, the Value of the [Signature] is an HMAC-SHA-512
-// under that key, which is far cheaper to verify than Ed25519.
+// HeaderRunKey carries the Offer field of a [RunKey], from which the control plane derives the shared key. If the
+// header is present, the Value of the [Signature] is an HMAC-SHA-512 under that key, which is far cheaper to verify
+// than Ed25519.
 const HeaderRunKey = "Entropy-Run-Key"
 
 // shareSize is the length of an X25519 public key.

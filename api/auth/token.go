@@ -52,8 +52,8 @@ func NewToken(t Token) (core.Change, error) {
 			Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}}}, nil
 }
 
-// MayAsk reports whether a producer token may request a command. A guarded command, which runs programs or affects
-// jobs or workers, must be listed explicitly.
+// MayAsk reports whether a producer token may request a command. The argument guarded is true for a command that runs
+// programs or affects jobs or workers. A limited token with an empty command list may request any command except those.
 func (t *Token) MayAsk(command string, guarded bool) bool {
 	switch {
 	case !t.Limited || slices.Contains(t.Commands, actions.AnyCommand):

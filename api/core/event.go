@@ -48,14 +48,16 @@ func SplitEntity(entity string) (kind, id string) {
 	return kind, id
 }
 
-// Position is a place in the journal. Each start of a control plane picks a higher Epoch, so a position identifies
-// one event permanently: a promoted copy or a restored backup of the journal continues with different positions.
+// Position is a place in the journal. Each start of a control plane picks a higher Epoch, so a position identifies one
+// event permanently. Even a promoted standby or a restored backup, which may reuse sequence numbers, gives its new
+// events different positions.
 type Position struct {
 	Epoch uint64
 	Seq   uint64
 }
 
-// epochsPerGeneration is the number of epochs in one generation. It is far more than restarts can use up.
+// epochsPerGeneration is the number of epochs in one generation. A restore or a standby's promotion jumps to the next
+// multiple of it. Ordinary restarts also raise the epoch, but can never use up that many.
 const epochsPerGeneration = 1_000_000_000_000
 
 // Generation returns the number of restores and promotions that preceded an epoch. A higher generation supersedes

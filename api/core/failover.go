@@ -27,7 +27,8 @@ type StandbyInvitation struct {
 	Secret []byte `json:"secret"` // shared secret with which the two control planes authenticate each other
 }
 
-// WitnessOrder tells a worker to be the witness of a pair of control planes.
+// WitnessOrder tells a worker to be the witness of a pair of control planes: the third party that lets them fail over
+// automatically.
 type WitnessOrder struct {
 	Planes   []string `json:"planes"`    // addresses of the control planes, as HOST:PORT
 	PlaneKey []byte   `json:"plane_key"` // their Ed25519 public key

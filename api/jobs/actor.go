@@ -10,12 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// ActorState is a value that an actor saves, and the position in its history that the value covers.
+// ActorState is a value that an actor saves, together with the last message and the last child's end that the value
+// reflects.
 type ActorState struct {
 	Value   json.RawMessage `json:"value,omitempty"`   // at most MaxMailBody bytes; nil if nothing was saved
 	Through uint64          `json:"through,omitempty"` // the last message that the attempt has received; 0 if none
 	Ends    *uint64         `json:"ends,omitempty"`    // the last child-end notice received; see MailQuery
-	// Sleep delays the next attempt, after this one snoozes, until a message arrives, a timer fires or a child ends.
+	// Sleep asks that the job not run again until a message arrives, a timer fires or a child ends. It takes effect
+	// when this attempt snoozes, that is, exits with a request to run again later.
 	Sleep bool `json:"sleep,omitempty"`
 }
 

@@ -27,8 +27,8 @@ func (j *Job) StateWithRetries() State {
 	return j.State
 }
 
-// OriginalArray returns the ID of the originally submitted array that the job is, belongs to or retries. It returns ""
-// if there is none.
+// OriginalArray returns the ID of the array, as first submitted, that j is related to. The job may represent that
+// array, be one of its members, or be a retry of either. OriginalArray returns "" for any other job.
 func (j *Job) OriginalArray() core.JobID {
 	switch first := j.Spec.Labels[LabelRetryOf]; {
 	case first != "" && j.Spec.RetryOf != "":
@@ -124,8 +124,8 @@ func (c *RetryChanges) Apply(s *JobSpec) {
 	s.Project, s.Setup = cmp.Or(c.Project, s.Project), cmp.Or(c.Setup, s.Setup)
 }
 
-// SubmittedDependencies returns a job's dependencies as they were submitted, before the control
-// plane made them follow the retries of arrays; see [Dependency.RetryOf].
+// SubmittedDependencies returns a job's dependencies as they were submitted. The control plane rewrites a dependency on
+// a retried array so that the job also waits for the retries, and this function undoes that; see [Dependency.RetryOf].
 func SubmittedDependencies(followed []Dependency) (submitted []Dependency) {
 	for _, d := range followed {
 		if d.RetryOf == "" {

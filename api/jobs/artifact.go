@@ -17,8 +17,8 @@ type Artifact struct {
 	SHA256 string `json:"sha256"`
 	Size   int64  `json:"size"`
 	Mode   uint32 `json:"mode,omitempty"` // permission bits; 0 means 0644
-	// Replaces is the hash of the file that was shipped under this name, for a batch job that ran in a copy of its
-	// directory.
+	// Replaces is the hash of the submitter's original file with this name. It is set only for a batch job that ran in
+	// a copy of the submitter's directory.
 	Replaces string `json:"replaces,omitempty"`
 }
 

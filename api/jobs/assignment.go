@@ -12,7 +12,7 @@ type Registration struct {
 	Nonce     string            `json:"nonce"`    // random for each registration; a retry with the same nonce gets the same response
 	KeyHash   string            `json:"key_hash"` // SHA-256 of the worker's own key, hex; see cluster/identity
 	BootID    string            `json:"boot_id"`  // from /proc/sys/kernel/random/boot_id
-	SpoolID   string            `json:"spool_id"` // random ID, created with the spool
+	SpoolID   string            `json:"spool_id"` // random ID of the worker's spool, its on-disk queue of results
 	Hostname  string            `json:"hostname"`
 	Version   string            `json:"version"`
 	Slots     int               `json:"slots"`
@@ -81,8 +81,8 @@ type Registered struct {
 	Conditions bool `json:"conditions,omitempty"`
 	// Clocks means that heartbeats may report the worker's wall clock.
 	Clocks bool `json:"clocks,omitempty"`
-	// Rests means that an idle worker need not poll for directives and tunnels, because its claim returns early when
-	// there are any.
+	// Rests means that an idle worker need not poll for directives and tunnel orders. When there are any, the control
+	// plane answers the worker's pending [ClaimRequest] early.
 	Rests bool `json:"rests,omitempty"`
 	// SaveSchedules means that heartbeats may report how often jobs are asked to save a checkpoint.
 	SaveSchedules bool `json:"save_schedules,omitempty"`
@@ -114,8 +114,8 @@ type ClaimRequest struct {
 	// Ahead is how many jobs the worker asks for beyond its free slots, if Registered.Ahead. It is
 	// at most MaxBatch. Want may then be 0, and such a claim does not wait.
 	Ahead int `json:"ahead,omitempty"`
-	// Grants means that the worker accepts assignments with a [Grant], even beyond Want. Jobs eligible for a grant are
-	// then not returned in ClaimReply.Ahead.
+	// Grants means that the worker accepts assignments that it may start without an ACK (see [Grant]), even beyond
+	// Want. Jobs that qualify for this are then not returned in ClaimReply.Ahead.
 	Grants bool `json:"grants,omitempty"`
 }
 
@@ -124,8 +124,8 @@ type ClaimReply struct {
 	Assignments []Assignment `json:"assignments,omitempty"`
 	Epoch       uint64       `json:"epoch"`
 	// Ahead lists prefetched jobs that the worker may start next, in order. They remain pending, and nothing is
-	// recorded until the ACK, which assigns and starts a job in one commit or fails if the job should no longer run
-	// next. They expire after their AckTimeout, so the worker does not return them.
+	// recorded until the worker ACKs one. The ACK assigns and starts the job in one commit, or fails if the job should
+	// no longer run next. Unused entries expire after their AckTimeout, so the worker need not give them back.
 	Ahead []Assignment `json:"ahead,omitempty"`
 }
 
@@ -136,7 +136,7 @@ type Assignment struct {
 	Attempt      int               `json:"attempt"`
 	Number       uint64            `json:"number,omitempty"`     // job number; only for jobs with Batch
 	Restarts     int               `json:"restarts,omitempty"`   // earlier attempts that started; only for jobs with Batch
-	LostLocks    []string          `json:"lost_locks,omitempty"` // the directory locks of lost attempts that a batch job must wait for
+	LostLocks    []string          `json:"lost_locks,omitempty"` // batch jobs: directory locks to wait for, which lost attempts may still hold
 	TTL          core.Duration     `json:"ttl"`                  // lease TTL
 	AckTimeout   core.Duration     `json:"ack_timeout"`          // the assignment is released unless ACKed within this time
 	Grant        Grant             `json:"grant,omitzero"`       // if zero, the attempt starts only after its ACK
@@ -218,8 +218,8 @@ type Completion struct {
 	Result        json.RawMessage   `json:"result,omitempty"`
 	Usage         *Usage            `json:"usage,omitempty"`
 	Notes         []string          `json:"notes,omitempty"` // see [Attempt]
-	// Decisive means that member 0 of a LaunchFirst job exited on its own, and that its remote commands were not
-	// affected by the loss of another member.
+	// Decisive means that this result determines the outcome of a whole [LaunchFirst] job. It is set if member 0 exited
+	// on its own, and the loss of another member did not affect its remote commands.
 	Decisive bool `json:"decisive,omitempty"`
 	// Unmatched lists the artifact globs that matched no file on this member of a multi-node job. The job fails only
 	// if a glob is unmatched on every member.
@@ -313,7 +313,8 @@ type Heartbeat struct {
 	Authority uint64 `json:"authority,omitempty"`
 	// Clock is the worker's wall clock, sent if Registered.Clocks. Leases do not depend on it.
 	Clock *ClockReading `json:"clock,omitempty"`
-	// Unextended lists the leases whose extensions the worker gave up after the previous heartbeat.
+	// Unextended lists the leases whose extra time the worker has given up since the previous heartbeat; see
+	// HeartbeatReply.Extend.
 	Unextended []core.AssignmentID `json:"unextended,omitempty"`
 	// Evacuation and Warnings are sent if Registered.Evacuations.
 	Evacuation *Evacuation `json:"evacuation,omitempty"`
@@ -370,7 +371,8 @@ type Directives struct {
 	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // if this is set, Drain is set too
 	Save     []SaveDirective  `json:"save,omitempty"`
 
-	// Recall is a ClaimSeq. The worker returns every unstarted grant from that claim and from earlier claims.
+	// Recall asks the worker to give back each [Grant] that it has not started, if the grant came from a claim with
+	// this ClaimSeq or a lower one.
 	Recall uint64 `json:"recall,omitempty"`
 }
 

@@ -107,8 +107,8 @@ func (s *JobSpec) validateBatch(bad plain.Report) {
 	}
 }
 
-// EndedRuns returns the number of ended attempts that may have started, and the last of them. Attempts trimmed from
-// the job's record are counted, unless they came after the last start.
+// EndedRuns returns the number of ended attempts that may have started, and the last of them. A job's record keeps only
+// [MaxAttemptsKept] attempts. Dropped attempts are assumed to have started if they precede the last ACKed one.
 func (j *Job) EndedRuns() (n int, last *Attempt) {
 	for i := range j.Attempts {
 		t := &j.Attempts[i]
@@ -145,7 +145,7 @@ type DirectoryReport struct {
 	Workers   []DirectoryAccess `json:"workers"`              // workers that responded in time, ordered by ID
 	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
 	Outdated  []core.WorkerID   `json:"outdated,omitempty"`   // workers that would run the job with an older release's behavior
-	Lasting   bool              `json:"lasting,omitempty"`    // a shipped job keeps its files when it is requeued; false in earlier releases
+	Lasting   bool              `json:"lasting,omitempty"`    // a job that runs in a copy of Dir keeps its files when requeued; false in earlier releases
 }
 
 // DirectoryAccess is one worker's answer to a [DirectoryProbe].

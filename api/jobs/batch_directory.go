@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// ownResults is the directory in which a shipped job gets the files of its earlier attempts. Workers
-// move the files of every input directory with resultsPrefix into the job's copy.
+// These names apply to a batch job that runs in a copy of the submitter's directory. If an input directory's name
+// starts with resultsPrefix, the worker moves its files into that copy. The input directory ownResults holds the files
+// from the job's own earlier attempts.
 const (
 	resultsPrefix = ".slurm-"
 	ownResults    = resultsPrefix + "job-own"
@@ -16,8 +17,9 @@ const (
 // shipped reports whether the job may run in a copy of the submitter's directory.
 func (s *JobSpec) shipped() bool { return s.Batch != nil && s.Project != nil }
 
-// assignedDependencies returns the dependencies to send to the job's worker. When a shipped job runs again, it gets
-// a dependency on itself, which makes workers of every release fetch its earlier files.
+// assignedDependencies returns the dependencies to send to the job's worker. A batch job that runs in a copy of the
+// submitter's directory needs its earlier files when it runs again. It therefore gets a dependency on itself, which
+// makes workers of every release fetch those files as inputs.
 func (j *Job) assignedDependencies() []Dependency {
 	asks := slices.ContainsFunc(j.Spec.After, func(d Dependency) bool { return strings.HasPrefix(d.Into, resultsPrefix) })
 	if runs, _ := j.EndedRuns(); asks || !j.Spec.shipped() || runs == 0 && j.Spec.RetryOf == "" {
@@ -26,8 +28,9 @@ func (j *Job) assignedDependencies() []Dependency {
 	return append(slices.Clip(j.Spec.After), Dependency{Job: j.ID, On: OnEnd, Into: ownResults})
 }
 
-// hasDirectory reports whether j.Attempts[i] is the last attempt that saved a shipped directory. It is false for
-// attempts of older releases, which saved no state file, so replaying their events reproduces their stored records.
+// hasDirectory reports whether j.Attempts[i] is the last attempt that saved the job's copy of the submitter's
+// directory. Such an attempt has a .slurm-state file among its artifacts. Attempts of older releases have no such file
+// and never qualify, so replaying their events still reproduces their stored records.
 func (j *Job) hasDirectory(i int) bool {
 	saved := func(t Attempt) bool {
 		return slices.ContainsFunc(t.Artifacts, func(a Artifact) bool { return a.Name == ".slurm-state/"+string(t.AssignmentID) })
@@ -35,8 +38,9 @@ func (j *Job) hasDirectory(i int) bool {
 	return j.Spec.shipped() && saved(j.Attempts[i]) && !slices.ContainsFunc(j.Attempts[i+1:], saved)
 }
 
-// unsavedMembers explains why an attempt of a shipped job is missing some of its members' files, or returns "". The
-// argument kept is the number of files that the attempt has.
+// unsavedMembers explains why the files of some nodes are missing from a multi-node attempt, or returns "". It applies
+// only to batch jobs that may run in a copy of the submitter's directory. The argument kept is the number of files that
+// the attempt has.
 func (j *Job) unsavedMembers(t *Attempt, kept int) string {
 	if !j.Spec.shipped() || kept == 0 {
 		return ""

@@ -46,8 +46,8 @@ type BulkRequest struct {
 	// Dependents extends a retry by IDs or Failed to the jobs that failed because they depended on the selected ones.
 	// Their retries depend on the new jobs instead.
 	Dependents bool `json:"dependents,omitempty"`
-	// Resume makes retried jobs start from the checkpoints of the originals. A job without a checkpoint is refused,
-	// unless it is an array member or dependent that is retried together with a job that has one.
+	// Resume makes retried jobs start from the checkpoints of the originals. A job without a checkpoint is refused. The
+	// exception is an array member or a dependent job, if another job in the same retry has a checkpoint.
 	Resume bool `json:"resume,omitempty"`
 	// Changes optionally overrides parts of the spec in a retry by IDs.
 	Changes *RetryChanges `json:"changes,omitempty"`
@@ -202,7 +202,8 @@ type JobFilter struct {
 
 	// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.
 	OmitEnv bool `json:"-"`
-	// Fold lets one array member represent the others on its page that have never started and have the same state,
-	// priority, Held and Blocked. The page lists them in Folded. An older control plane ignores OmitEnv and Fold.
+	// Fold shortens a listing of array members. Members on one page that have never started, and have the same state,
+	// priority, Held and Blocked, are listed as one job. JobPage.Folded gives the indexes of the omitted ones. An older
+	// control plane ignores OmitEnv and Fold.
 	Fold bool `json:"-"`
 }

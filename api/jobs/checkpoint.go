@@ -24,8 +24,8 @@ type CheckpointPolicy struct {
 	// Signal is sent to the job when it should save: USR1, USR2 or HUP. "" means that the job
 	// decides for itself.
 	Signal string `json:"signal,omitempty"`
-	// Interval is the time from one save to the next request. 0 means that the worker learns it
-	// from the cost of a save and the host's failures. It is the only setting for a Go handler.
+	// Interval is the time from one save until the job is asked to save again. 0 means that the worker derives it from
+	// how long a save takes and how often the host fails. A Go handler may set no other field of the policy.
 	Interval core.Duration `json:"interval,omitempty"`
 }
 
@@ -42,7 +42,8 @@ const (
 	MaxCheckpointSize = 512 << 30
 	// MaxCheckpointFiles bounds the files and directories of one checkpoint.
 	MaxCheckpointFiles = 100_000
-	// MaxCheckpointPack bounds the size of a pack of chunks, and thus the data to resend after a broken connection.
+	// MaxCheckpointPack bounds the size of a pack, which is a group of file chunks that is uploaded as one object. It
+	// thus bounds the data to resend after a broken connection.
 	MaxCheckpointPack = 4 << 20
 	// MaxCheckpointManifest bounds an encoded manifest.
 	MaxCheckpointManifest = 64 << 20

@@ -14,8 +14,8 @@ import (
 // A job with a checkpoint signal or interval runs on no other worker.
 const LabelSignals = "signals"
 
-// checkpointSignals excludes SIGTERM, which stops a job, and SIGINT, for which many runtimes
-// install a handler that exits.
+// checkpointSignals lists the signals that may ask a job to save a checkpoint. It excludes SIGTERM, which stops a job,
+// and SIGINT, for which many runtimes install a handler that exits.
 var checkpointSignals = []string{"SIGUSR1", "SIGUSR2", "SIGHUP"}
 
 // SignalName returns Signal in the form SIGUSR1, or "" if there is no policy or no signal.

@@ -100,8 +100,9 @@ func (t *Attempt) evacuated() int {
 	return slices.IndexFunc(t.Members, func(m JobMember) bool { return m.End == EndPreempted && m.Reason == ReasonEvacuate })
 }
 
-// handedBackLate handles a late completion which shows that an attempt counted as lost was in fact evacuated. It adds
-// events to d that refund the loss and, if the job is still lost, retry it.
+// handedBackLate handles an attempt that was counted as lost, when its late completion shows that its worker stopped it
+// for an evacuation. It adds an event to d so that the loss no longer counts. If the job is still lost, it also adds
+// the event that retries it.
 func (c *Complete) handedBackLate(j *Job, d Decision, now time.Time) Decision {
 	d.Events = append(d.Events, JobEvent{JobRefunded, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Cause: CauseOutage}})
 	if j.State == Lost {

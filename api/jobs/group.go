@@ -147,11 +147,13 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 	return size, nil
 }
 
-// maxExpanded bounds the bytes of the members' full specs, which are in memory during a call.
+// maxExpanded bounds the total bytes of the specs of the array members that one call creates. The journal stores their
+// shared parts once, but each member has a full spec in memory during the call.
 const maxExpanded = MaxGroupSize * (MaxArray / ArrayPiece)
 
-// checkArraySize checks the size limits and returns the journal bytes needed for the specs of an array and its initial
-// members. A lazily expanded array has the same spec size limit as an array of MaxArray members.
+// checkArraySize checks the size limits and returns the journal bytes needed for the specs of an array and of the
+// members that are created now; made is their number. An array with more than MaxArray members is created in pieces, so
+// its spec may be as large as that of an array with exactly MaxArray members.
 func (g *Group) checkArraySize(a *Array, made int) (size int, err error) {
 	s := &a.Spec
 	each := specSize(s)

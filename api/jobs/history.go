@@ -6,8 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// History is a timeline, for display, of the attempts that each worker ran. It is kept in memory, so consecutive
-// short attempts in one lane are merged into one [Stint].
+// History is a timeline, for display, of the attempts that each worker ran. Concurrent attempts appear in separate
+// rows, called lanes. To limit memory use, consecutive short attempts in one lane are merged into one [Stint].
 type History struct {
 	From    time.Time       `json:"from"` // the history is complete from this time
 	To      time.Time       `json:"to"`   // now, by the control plane's clock

@@ -82,8 +82,9 @@ type Dependency struct {
 	// Into is the input directory in which the waiting job receives this dependency's artifacts, or "" for none. Each
 	// member of an array gets a subdirectory named after its index.
 	Into string `json:"into,omitempty"`
-	// RetryOf is set only on dependencies that the control plane adds. It is the ID of an array whose success, with
-	// retries taken into account, depends on the job in the Job field.
+	// RetryOf is set only on dependencies that the control plane adds when a job waits for an array that was retried.
+	// It is the ID of that array. The Job field then names a job that must succeed for the array to count as
+	// successful.
 	RetryOf core.JobID `json:"retry_of,omitempty"`
 }
 
@@ -178,14 +179,14 @@ type Job struct {
 	CancelRequested  bool `json:"cancel_requested,omitempty"`
 	PreemptRequested bool `json:"preempt_requested,omitempty"`
 
-	Attempt  int             `json:"attempt,omitempty"`  // ordinal of the last assignment; a returned grant does not count
+	Attempt  int             `json:"attempt,omitempty"`  // number of the last assignment, not counting a [Grant] that was given back unstarted
 	Failures int             `json:"failures,omitempty"` // counted against Retry.MaxAttempts
 	Losses   int             `json:"losses,omitempty"`   // counted against Retry.MaxLosses
 	LossOn   []core.WorkerID `json:"loss_on,omitempty"`  // the distinct workers on which the counted losses occurred
 	Excluded []core.WorkerID `json:"excluded,omitempty"` // workers that refused the job or failed while running it
 
 	Lease     *Lease            `json:"lease,omitempty"`      // the live assignment, if any
-	LastAcked core.AssignmentID `json:"last_acked,omitempty"` // the newest assignment that was ACKed, or was lost as a grant
+	LastAcked core.AssignmentID `json:"last_acked,omitempty"` // the newest assignment that was ACKed, or that needed no ACK and was lost
 	Attempts  []Attempt         `json:"attempts,omitempty"`   // the newest MaxAttemptsKept, oldest first
 
 	ExitCode  *int            `json:"exit_code,omitempty"`
@@ -333,8 +334,9 @@ func (j *Job) LastAttempt() *Attempt {
 	return &j.Attempts[len(j.Attempts)-1]
 }
 
-// representativeAttempt returns the attempt that represents the job, or nil. After a reattachment or a late result, this may not be
-// the newest attempt.
+// representativeAttempt returns the attempt to show for the job, or nil. It prefers the attempt that holds the lease,
+// and then the newest one that was not released. This may be an older attempt, if its lost worker came back with the
+// running job or with a result.
 func (j *Job) representativeAttempt() *Attempt {
 	if j.Lease != nil {
 		return j.attempt(j.Lease.AssignmentID)

@@ -70,7 +70,7 @@ const (
 	CauseNoAck        Cause = "no_ack"       // not ACKed in time
 	CauseRefused      Cause = "refused"      // the worker refused the job
 	CauseTransient    Cause = "transient"    // the worker was temporarily unable to take the job
-	CauseReturned     Cause = "returned"     // a first assignment never started: its grant came back, or the job was held
+	CauseReturned     Cause = "returned"     // a first assignment never started: the worker gave back its [Grant], or the job was held
 	CauseContract     Cause = "contract"     // a disconnected worker stopped the job before the lease expired
 	CauseOutage       Cause = "outage"       // the control plane or half the fleet was down
 	CauseProgress     Cause = "progress"     // for a refund: the job has saved a new checkpoint

@@ -13,7 +13,8 @@ func (w *Worker) hasOldFileRules() bool {
 	return w.Labels["arch"] != "" && w.Labels[LabelSecrets] == ""
 }
 
-// needsNewFileRules reports whether a worker with the old file rules may fail the job.
+// needsNewFileRules reports whether the job's inputs or artifact patterns may not work on a worker of release 0.1.0;
+// see hasOldFileRules.
 func (s *JobSpec) needsNewFileRules() bool {
 	return s.expectsInputsInPlace() || slices.ContainsFunc(s.Inputs, func(in Input) bool { return in.Dir }) ||
 		slices.ContainsFunc(s.Artifacts, func(glob string) bool {
@@ -22,7 +23,8 @@ func (s *JobSpec) needsNewFileRules() bool {
 }
 
 // expectsInputsInPlace reports whether the job may look for inputs in its working directory. A command that mentions
-// ENTROPY_INPUT_DIR is assumed not to, unless it only starts a script from there.
+// ENTROPY_INPUT_DIR is assumed to read its inputs from there instead. The exception is a command that starts a script
+// from ENTROPY_INPUT_DIR and has further inputs, because the script may look for those anywhere.
 func (s *JobSpec) expectsInputsInPlace() bool {
 	if len(s.Inputs) == 0 || s.Cwd != "" || s.Handler != "" {
 		return false

@@ -97,11 +97,11 @@ const (
 	WorkerDrained        = "worker.drained"
 	WorkerResumed        = "worker.resumed"
 	WorkerWasQuarantined = "worker.quarantined"
-	WorkerProved         = "worker.proved" // a job succeeded during the worker's probation
+	WorkerProved         = "worker.proved" // a job succeeded on a worker that is on probation after a quarantine
 	WorkerDeviceSetAside = "worker.device_set_aside"
 	WorkerDeviceReturned = "worker.device_returned"
 
-	WorkerRestricted   = "worker.restricted"   // a [Restriction] was added, or its trial advanced
+	WorkerRestricted   = "worker.restricted"   // a [Restriction] was added or updated
 	WorkerUnrestricted = "worker.unrestricted" // a restriction was lifted
 
 	WorkerEvacuating      = "worker.evacuating" // a trigger on the worker's own machine started an evacuation

@@ -14,7 +14,7 @@ import (
 // ChildClaim is one item of [ClaimChildren].
 type ChildClaim = actorlog.ChildClaim
 
-// ReceiveTimeout is a timeout that preceded a [ChildClaim].
+// ReceiveTimeout records that an actor's receive returned without a message, before the actor made a [ChildClaim].
 type ReceiveTimeout = actorlog.ReceiveTimeout
 
 // ClaimChildren records which child jobs belong to an actor's requests, before those jobs are created.
@@ -89,8 +89,8 @@ func (j *Job) sleep(a JobAttrs, now time.Time) Decision {
 	return Decision{Events: []JobEvent{{JobSlept, now, a}, {Type: JobEligible, TS: now}}}
 }
 
-// keepSleep converts a reported success into a sleep if the attempt had asked to sleep. A pipe or a thread may have
-// swallowed the snooze exit code.
+// keepSleep converts a reported success into a sleep if the attempt had asked to sleep. Such an attempt should exit
+// with [ExitSnooze], but that code can get lost if the request came from a shell pipeline or from a thread.
 func (c *Complete) keepSleep(j *Job) {
 	if c.Outcome == OutcomeSucceeded && j.ActorRecord().WakeAfter != nil && c.AssignmentID == j.LastAcked {
 		c.Outcome, c.Reason, c.Snooze = OutcomeFailed, ReasonExit, true
@@ -111,8 +111,8 @@ func (j *Job) awake(d Decision, now time.Time) Decision {
 // on the actor.
 const maxStrikes = 10
 
-// blamesMessage reports whether an otherwise final failure should be blamed on a poison message: a stateful actor was
-// handling that message, and had answered or saved all earlier ones.
+// blamesMessage reports whether to reject the message that an actor was handling instead of failing the job. This
+// applies only when the job has no retries left, and the actor has answered, saved or finished all earlier messages.
 func (c *Complete) blamesMessage(j *Job) bool {
 	a := j.ActorRecord()
 	return a.Handling == a.Gaps.Next(j.handled()) && a.Strikes < maxStrikes &&
@@ -157,7 +157,7 @@ func (j *Job) applyActor(e *JobEvent) {
 	switch e.Type {
 	case JobStarted:
 		if a.WakeAfter != nil {
-			a.Began, a.Children = version, a.Unclaimed // the sleep also covers the claims that followed its save
+			a.Began, a.Children = version, a.Unclaimed // a sleep also settles the children requested since the last save
 		}
 		a.Handling, a.Read, a.WakeAfter, a.Stale, a.Unclaimed = 0, 0, nil, false, a.Children
 	case JobChildrenClaimed:
@@ -191,9 +191,9 @@ func (j *Job) applyActor(e *JobEvent) {
 	j.Actor = &a
 }
 
-// applySaved applies a state save. A changed value clears the job's losses, as a checkpoint does. An advanced position
-// also clears its failures. An actor that always fails still terminates, because advancing requires a new message or
-// child-end notice.
+// applySaved applies an actor's saved state. A changed value resets the job's count of lost attempts, as a checkpoint
+// does. If the state also reflects a new message or a new child's end, the count of failures is reset too. Saving alone
+// never resets the failures, so an actor that always fails still runs out of attempts.
 func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, through uint64) {
 	advanced := through > max(a.Through, a.LastRejected) || x.Ends > a.Ends
 	if advanced || x.Checksum != a.Checksum {
@@ -204,7 +204,7 @@ func (j *Job) applySaved(a *actorlog.ActorRecord, x *actorlog.ActorAttrs, throug
 		a.Strikes, a.Spins = 0, 0
 	}
 	a.Saved, a.Checksum, a.Through, a.Ends = j.Version+1, x.Checksum, through, x.Ends
-	a.WakeAfter = cmp.Or(x.WakeAfter, a.WakeAfter) // a deferred save does not cancel a sleep
+	a.WakeAfter = cmp.Or(x.WakeAfter, a.WakeAfter) // a later save does not cancel a request to sleep
 	if !x.Spare {
 		a.Claims, a.Abandoned, a.Unclaimed = 0, a.Abandoned+a.Unclaimed, 0
 	}

@@ -223,7 +223,7 @@ func (j *Job) applyLost(e *JobEvent) {
 	a := &e.Attrs
 	t := j.attempt(a.AssignmentID)
 	t.Incarnation = a.Incarnation
-	if j.Granted() { // allow the grant's late result to count
+	if j.Granted() { // it may have started without an ACK, so its late result must count
 		j.LastAcked = a.AssignmentID
 	}
 	j.endAttempt(e, EndLost)
@@ -401,7 +401,7 @@ func (j *Job) exclude(a *JobAttrs) {
 }
 
 // WakeAt returns the time of the job's next timer, or the zero time. The timers are the start delay, backoff, queue
-// timeout, deadline and lost timeout. [Wake] has a decision to make from that time on, and never before. The time is
+// timeout, deadline, lost timeout and delayed messages. A [Wake] command fires no timer before that time. The time is
 // rounded up to a millisecond, the resolution of Decide. For a running job past its deadline, WakeAt keeps returning
 // the deadline until the worker has stopped the job.
 func (j *Job) WakeAt() time.Time {

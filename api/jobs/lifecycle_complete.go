@@ -20,8 +20,9 @@ type Complete struct {
 	Needed     []core.WorkerID // see EndLease
 	SeenAt     time.Time       // see EndLease
 
-	// Unpublished means that the artifacts were not published, because an earlier check found that the completion
-	// could not be accepted. If it can be accepted now, the worker must resend it.
+	// Unpublished means that the control plane did not move the uploaded artifacts to permanent storage, because an
+	// earlier check found that the completion could not be accepted. If it can be accepted now, the worker must resend
+	// it.
 	Unpublished bool
 }
 
@@ -80,8 +81,9 @@ func (c *Complete) normalize() error {
 	return nil
 }
 
-// acceptWithoutAck handles a completion of the live assignment when no ACK is on record, as for a grant or after a restore. No
-// other worker can have started the job, so the completion implies the start.
+// acceptWithoutAck handles a completion of the live assignment when no ACK is on record. That happens with a [Grant],
+// which needs no ACK, and after a restore from a backup. No other worker can have started the job, so the start is
+// recorded together with the completion.
 func (c Complete) acceptWithoutAck(j *Job, now time.Time) (Decision, error) {
 	start := j.started(c.FinishedAt.Truncate(time.Millisecond).Sub(c.StartedAt.Truncate(time.Millisecond)), now)
 	if c.Outcome == OutcomeSucceeded && !j.CancelRequested { // fast path that avoids cloning the job
@@ -217,7 +219,7 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 		}
 		return d
 	}
-	if !c.snoozes(j) { // a late snooze is not counted either, but waits only for the backoff
+	if !c.snoozes(j) { // a late snooze is no failure; it waits for the normal backoff instead of its own delay
 		if a.Counted = CountFailure; !c.allowsRetry(j) {
 			return accepted(one(JobFailed, now, a))
 		}

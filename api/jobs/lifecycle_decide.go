@@ -246,7 +246,7 @@ func (c Cancel) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already %s", j.ID, j.State)
 	case j.Granted() && j.CancelRequested:
 		return Decision{Repeat: true}, nil
-	case j.Granted(): // the scheduler recalls the grant; a worker that reports a start is told to stop
+	case j.Granted(): // the scheduler asks the worker to give the job back, or to stop it if it has started
 		return one(JobCancelRequested, now, a), nil
 	case j.State == Running && j.CancelRequested:
 		return Decision{Repeat: true, Stop: ReasonCancel}, nil

@@ -6,9 +6,9 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// evidence records a completion and its verdict without changing the job's state. If the worker had lost contact, the
-// reported usage is also recorded on the attempt, which may have kept running for a long time. If the attempt's files
-// were still wanted, the event is marked Late, and the attempt keeps them.
+// evidence records a completion and its verdict for reference, without changing the job's state. If the worker had lost
+// contact, the attempt may have kept running for a long time, so its reported resource usage is recorded too. If the
+// attempt's files should still be stored (see wantsLateFiles), the event is marked Late, and the attempt keeps them.
 func (c *Complete) evidence(j *Job, answer Verdict, now time.Time) Decision {
 	a := c.attrs()
 	a.Answer = answer

@@ -59,8 +59,9 @@ func (j *Job) checkUnfinished() error {
 	return nil
 }
 
-// Settle tells a job the status of its dependencies. The sender must read that status from the journal after the
-// triggering event. Terminal states never change, so a stale read can only overstate Open.
+// Settle tells a job the status of its dependencies. The sender must read that status from the journal after the event
+// that prompted the command, such as a dependency's end. A finished dependency never changes its state, so an outdated
+// status can only make Open too high and never starts the job too early.
 type Settle struct {
 	Open   int    // number of unfinished dependencies
 	Broken string // why a finished dependency prevents the job from ever starting, or ""

@@ -8,9 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// Grant permits a worker to start an assignment without an ACK. The worker starts it within
-// Assignment.AckTimeout of first sending the claim, or returns it with a [Refusal]. It reports
-// the start with an ACK or with the completion. The zero value is no grant.
+// Grant permits a worker to start an assignment without an ACK. The worker must start it within Assignment.AckTimeout,
+// counted from when it first sent the [ClaimRequest], or give it back with a [Refusal]. It reports the start afterward,
+// with an ACK or with the completion. The zero value is no grant.
 type Grant struct {
 	Pool  uint32 `json:"pool"`  // grants in one pool share the same slots on their worker
 	Slots int    `json:"slots"` // how many of the pool's grants may run at once, as of this claim
@@ -80,8 +80,9 @@ func (j *Job) started(ran time.Duration, now time.Time) JobEvent {
 	return JobEvent{JobStarted, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: j.Lease.WorkerID}}
 }
 
-// endedAt returns the time to record for the end of the live assignment. The results of grants
-// arrive in batches, so the worker's clock is used if it is plausible.
+// endedAt returns the time to record for the end of the live assignment. That is normally now. Workers send the results
+// of [Grant] assignments in batches, some time after they end, so for those it uses the worker's finish time if that is
+// plausible.
 func (c *Complete) endedAt(j *Job, now time.Time) time.Time {
 	at := c.FinishedAt.UTC().Truncate(time.Millisecond)
 	if j.Lease.Grant.Slots == 0 || j.CancelRequested || at.After(now) || now.Sub(at) > maxResultLag ||
@@ -112,11 +113,12 @@ func (j *Job) returnLate(t *Attempt, now time.Time) Decision {
 	return d
 }
 
-// endGrant handles a grant whose lease ends without a report. The loss is not counted, but the next attempt needs an
-// ACK, so a job that crashes its hosts is detected one attempt later.
+// endGrant handles a [Grant] whose lease ends before the worker has reported a start. The job may never have run, so
+// the loss does not count against its limit. Later attempts need an ACK and their losses do count, so a job that
+// crashes its hosts gets only one extra attempt.
 //
-// A registration that omits the grant does not count as returning it: the registration may come from a dead agent
-// and predate the grant.
+// The job is treated as lost even if its worker has registered again without listing the grant. That registration may
+// be a delayed one, which a dead agent sent before the grant was made.
 func (c EndLease) endGrant(j *Job, now time.Time) Decision {
 	if j.CancelRequested {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: mayHaveStarted + "; its lease ended after the cancel request"})

@@ -68,7 +68,8 @@ func (j *Job) countAttempts(is func(*Attempt) bool) (n int) {
 	return n
 }
 
-// Remedied returns a sentence for each attempt that was restarted or refunded by a remedy.
+// Remedied returns a sentence for each attempt that was restarted because it was stuck, or whose failure no longer
+// counts because its worker was quarantined.
 func (j *Job) Remedied() (notes []string) {
 	for i := range j.Attempts {
 		switch t := &j.Attempts[i]; {

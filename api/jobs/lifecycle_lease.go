@@ -73,7 +73,7 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil // a job that must never run twice at once waits for the lease to expire
 	}
 	if c.Cause == CauseWorkerLost && c.Outage != nil && !c.Uncounted && j.Losses+1 >= j.Spec.Retry.maxLosses() {
-		return Decision{Repeat: true}, nil // a final loss cannot be refunded, so wait for lease expiry to rule out an outage
+		return Decision{Repeat: true}, nil // this loss may fail the job, so wait until the lease expires in case an outage explains it
 	}
 	if j.CancelRequested {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, SilentSince: c.silentSince(j, now),
@@ -132,7 +132,8 @@ func (c EndLease) reassignTime(j *Job, now time.Time) *time.Time {
 	return &at
 }
 
-// confirm handles confirmation that the attempt for which a lost job is waiting is permanently gone.
+// confirm handles an EndLease for a job that is already lost and is waiting for its worker. If the cause proves that
+// the attempt is gone for good, the job stops waiting.
 func (c EndLease) confirm(j *Job, now time.Time) Decision {
 	if !permanentLoss(c.Cause) || c.Before != 0 && j.attempt(c.AssignmentID).Incarnation >= c.Before {
 		return Decision{Repeat: true}
@@ -140,8 +141,8 @@ func (c EndLease) confirm(j *Job, now time.Time) Decision {
 	return Decision{Events: []JobEvent{j.afterLoss(c.Message, now)}}
 }
 
-// unconfirmedLoss reports whether c is based on evidence that may be wrong. Gossip can declare a live worker dead
-// (L-4), and a stale registration can arrive after that of the agent that runs the job.
+// unconfirmedLoss reports whether the attempt may still be running despite the cause c. Gossip can declare a live
+// worker dead (L-4). A registration that omits the attempt can be a delayed one from an earlier agent process.
 func unconfirmedLoss(c Cause) bool { return c == CauseWorkerLost || c == CauseForgotten }
 
 // lose marks the running attempt as lost and decides whether the job retries, waits or fails. The argument a is the

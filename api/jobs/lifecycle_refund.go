@@ -16,8 +16,9 @@ type Outage struct {
 	Fleet int             // len(Down) plus the number of responding workers
 }
 
-// explains reports whether the outage accounts for j's loss on worker w: half of the fleet is down, including workers
-// other than w. Workers that j runs on or was just lost on do not count, because j may have crashed them.
+// explains reports whether the outage accounts for j's loss on worker w. It does if at least half of the fleet is down,
+// and w is not the only worker that is down. Other workers do not count if j is running on them or was recently lost on
+// them, because j itself may have crashed them.
 func (o *Outage) explains(j *Job, w core.WorkerID, now time.Time) bool {
 	if o == nil {
 		return false
@@ -26,7 +27,7 @@ func (o *Outage) explains(j *Job, w core.WorkerID, now time.Time) bool {
 	for _, down := range o.Down {
 		victim := func(t Attempt) bool {
 			if t.EndedAt == nil {
-				return t.WorkerID == down && len(t.Members) == 0 // members that go down together are an outage
+				return t.WorkerID == down && len(t.Members) == 0 // the hosts of a multi-node attempt do count toward an outage
 			}
 			return t.WorkerID == down && t.Counted == CountLoss && now.Sub(*t.EndedAt) < 2*OutageWindow
 		}
@@ -52,13 +53,14 @@ func (c Refund) decide(j *Job, now time.Time) (Decision, error) {
 	return one(JobRefunded, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Cause: CauseOutage}), nil
 }
 
-// progressed reports whether a checkpoint clears the job's losses. Saving the same state again does not, so that a job
-// that always crashes its host after saving eventually fails.
+// progressed reports whether a new checkpoint should reset the job's count of lost attempts. It must differ from the
+// stored checkpoints. Otherwise a job that saves the same state and then crashes its host would be retried forever.
 func (j *Job) progressed(manifest CheckpointPart) bool {
 	return j.Losses > 0 && !slices.ContainsFunc(j.Checkpoints, func(c Checkpoint) bool { return c.Manifest == manifest })
 }
 
-// applyRefunded refunds one assignment, or all losses if id is "".
+// applyRefunded stops counting one assignment against the job's retry limits. If id is "", it does so for all lost
+// attempts.
 func (j *Job) applyRefunded(id core.AssignmentID) {
 	if id != "" {
 		j.refund(id)

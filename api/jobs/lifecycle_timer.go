@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
-// maxTimers bounds an actor's delayed messages, because each of its events rewrites their list.
+// maxTimers bounds an actor's delayed messages. Their list is part of the job's record, which every event rewrites.
 const maxTimers = 1000
 
 // delay stores a message for later delivery. The message is numbered only when it is delivered.

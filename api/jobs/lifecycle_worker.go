@@ -247,8 +247,9 @@ func (w *Worker) Mark(event, reason string, op core.Operation, now time.Time) []
 	return []WorkerEvent{{Type: event, TS: now.UTC().Truncate(time.Millisecond), Attrs: a}}
 }
 
-// Judge records the outcome of a job on a worker that is on probation. A good outcome shortens the probation. A lost
-// job or a worker error quarantines the worker again, and the argument why is recorded as the reason.
+// Judge records the outcome of a job on a worker that is on probation, the trial period after a quarantine. A good
+// outcome shortens the probation. A lost job or a worker error quarantines the worker again, and the argument why is
+// recorded as the reason.
 func (w *Worker) Judge(good bool, why string, now time.Time) []WorkerEvent {
 	if w.Probation == 0 {
 		return nil

@@ -62,11 +62,12 @@ type MailQuery struct {
 
 	// WhileChildren ends the wait when the job has no unfinished child.
 	WhileChildren bool
-	// Ends, if set, adds the child-end notices after this Mail.Seq that the saved state does not cover.
+	// Ends, if set, also requests a notice for each child that has ended. Only notices with a Mail.Seq above this value
+	// are returned, and only if the actor's saved state does not reflect them yet.
 	Ends *uint64
 	// Confirm marks the messages up to and including number After as read, without fetching any.
 	Confirm bool
-	// Timeout is how long the actor waits over all its queries; nil means no limit.
+	// Timeout is the limit of the actor's whole receive call, which may consist of several queries; nil means no limit.
 	Timeout *time.Duration
 	// Final means that Timeout expires at the end of this query's Wait.
 	Final bool
@@ -78,7 +79,8 @@ type MailPage struct {
 	// Children counts the job's unfinished children just before the messages were read. If it is 0 and the page is empty,
 	// earlier pages contained every message from the children.
 	Children int `json:"children"`
-	// TimedOut tells the actor to stop waiting, because an earlier attempt reached its timeout here.
+	// TimedOut tells the actor to stop waiting. An earlier attempt timed out at this point in the message sequence, and
+	// this attempt must see the same timeout.
 	TimedOut bool `json:"timed_out,omitempty"`
 }
 
@@ -91,8 +93,9 @@ type MailReply struct {
 	KeySum uint32 `json:"key_sum,omitempty"`
 }
 
-// CheckKey returns an error if r does not belong to the message that was sent with the given idempotency key. After a
-// restore, a lost job may be submitted again, and then reuses its message numbers.
+// CheckKey returns an error if r does not belong to the message that was sent with the given idempotency key. The
+// message number alone does not prove that: if a restore from a backup loses a job and the job is submitted again, its
+// message numbers start over.
 func (r MailReply) CheckKey(key string) error {
 	if r.KeySum == 0 || key == "" || r.KeySum == crc32.ChecksumIEEE([]byte(key)) {
 		return nil

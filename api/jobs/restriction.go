@@ -21,8 +21,9 @@ const (
 	RestrictSlow RestrictionKind = "slow"
 )
 
-// Restriction is a remedy that limits which of a tenant's jobs a worker receives. It ends automatically and is
-// independent of an operator's quarantine. It never withholds a job from the last worker that can run it.
+// Restriction limits which of a tenant's jobs a worker receives, because the worker has been failing them or running
+// them slowly. It ends automatically and is independent of an operator's quarantine. It never withholds a job from the
+// last worker that can run it.
 type Restriction struct {
 	Kind   RestrictionKind `json:"kind"`
 	Tenant string          `json:"tenant"`

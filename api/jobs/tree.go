@@ -26,7 +26,8 @@ const (
 // HeaderParent carries a [Spawner] with a submission, as JOB/ASSIGNMENT.
 const HeaderParent = "Entropy-Parent"
 
-// HurdleDeadlock is the [Hurdle] code for a job that needs resources held by parents that are waiting for children.
+// HurdleDeadlock is the [Hurdle] code for a job whose resources are held by parent jobs. Those parents will not free
+// them, because they are waiting for their own children.
 const HurdleDeadlock = "deadlock"
 
 // Lineage records which job submitted a job. It is immutable and is stored outside the spec.

@@ -35,8 +35,8 @@ type Worker struct {
 
 	// Origin is the origin of the latest registration.
 	Origin WorkerOrigin `json:"origin,omitzero"`
-	// Displaced identifies the hosts, oldest first, from which another host took over the worker's name without a clean
-	// shutdown. A displaced host that turns out to be alive gets the name back.
+	// Displaced lists, oldest first, the hosts that lost the worker's name to another host without having shut down
+	// cleanly. A displaced host that turns out to be alive gets the name back.
 	Displaced []string `json:"displaced,omitempty"`
 
 	// EvacuateBy is the deadline of an operator's evacuation, which lasts until the worker is resumed.
@@ -45,7 +45,7 @@ type Worker struct {
 	Evacuating string `json:"evacuating,omitempty"`
 	// Unfit is the worker's reported reason for being unable to run jobs, such as a full disk. The worker clears it when it recovers.
 	Unfit string `json:"unfit,omitempty"`
-	// Restrictions are the remedies in force, each for one tenant. Resuming the worker ends them.
+	// Restrictions limit the jobs that the worker receives, each for one tenant. Resuming the worker ends them.
 	Restrictions []Restriction `json:"restrictions,omitempty"`
 }
 

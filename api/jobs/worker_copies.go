@@ -13,9 +13,8 @@ import (
 // This file decides which agent owns a worker's name when several present the same key. Every copy of a data
 // directory holds that key, and a copy on another host looks like a reboot.
 
-// WorkerOrigin describes where an agent runs, in terms that a copy of its data directory rarely
-// shares. A difference is evidence of a copy, but a match proves nothing. The zero value is that
-// of an agent of an earlier release.
+// WorkerOrigin holds details of an agent's data directory and host that usually change when the directory is copied. A
+// difference suggests a copy, but a match proves nothing. Agents of earlier releases send the zero value.
 type WorkerOrigin struct {
 	Directory string `json:"directory,omitempty"` // the data directory, for messages
 	Device    string `json:"device,omitempty"`    // device number of the agent's lock file; may change with a reboot
@@ -97,7 +96,7 @@ func (w *Worker) displacedBy(r *Registration) []string {
 // WorkerPresence describes the liveness of the agent that currently holds a worker's name.
 type WorkerPresence struct {
 	Met       bool          // the agent has made contact since the control plane started
-	Contested bool          // the agent made contact after the caller was first refused, which rules out a reboot
+	Contested bool          // the agent made contact after a rival host was first refused, so the rival is not the same host rebooted
 	Silence   time.Duration // time since the agent's last possible contact, excluding control plane downtime
 	Heartbeat time.Duration // heartbeat interval
 	LeaseTTL  time.Duration

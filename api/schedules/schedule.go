@@ -75,8 +75,8 @@ const (
 	EnvFiredBy     = "ENTROPY_FIRED_BY"     // the user behind a manual firing, such as person:alice
 )
 
-// Schedule submits a job at the times of a [Timetable]. It is a [core.Document]. Each job's ID is derived from the
-// schedule's Name and Born and the firing's nominal time in UTC, so a firing never creates two jobs.
+// Schedule submits a job at the times of a [Timetable]. It is a [core.Document]. Each job's ID is derived from the Name
+// and Born fields and from the scheduled (nominal) time in UTC, so one scheduled time never creates two jobs.
 type Schedule struct {
 	ScheduleSpec
 	Version   uint64    `json:"version"`
@@ -86,7 +86,7 @@ type Schedule struct {
 	Paused    bool      `json:"paused,omitempty"`
 	Deleted   bool      `json:"deleted,omitempty"`
 	Reason    string    `json:"reason,omitempty"` // human-readable reason for the pause or deletion
-	// Mark is the high-water mark: every nominal time up to it has been handled.
+	// Mark is the time up to which every scheduled run has been either fired or skipped.
 	Mark      time.Time  `json:"mark"`
 	LastFired *time.Time `json:"last_fired"`         // nominal time of the last firing, or nil
 	LastJob   core.JobID `json:"last_job,omitempty"` // ID of the last job or action
@@ -121,7 +121,7 @@ const (
 	ScheduleDelete ScheduleMode = "delete" // delete the schedule but keep its jobs
 )
 
-// ScheduleInfo is a schedule and its next nominal times.
+// ScheduleInfo is a schedule with the times of its next runs.
 type ScheduleInfo struct {
 	Schedule
 	// QualifiedName is TENANT/NAME if the caller can see several schedules of this name, and
@@ -284,7 +284,7 @@ func (s *Schedule) Info(now time.Time, n int) ScheduleInfo {
 	return info
 }
 
-// Missed describes consecutive nominal times that were not fired. Count is capped at 10,000.
+// Missed describes consecutive scheduled runs that were skipped. Count is capped at 10,000.
 type Missed struct {
 	Count int       `json:"count"`
 	First time.Time `json:"first"`

@@ -45,13 +45,14 @@ type Policy struct {
 	Commands map[string]actions.CommandPolicy `json:"commands,omitempty"`
 	// Retention determines how long finished jobs and actions are kept.
 	Retention Retention `json:"retention,omitzero"`
-	// Remedies is RemediesOn or RemediesSuggest. "" means on, except in a data directory created by a release without
-	// remedies. [Status] reports the effective value.
+	// Remedies determines whether fixes for failing or slow workers and stuck jobs are applied automatically
+	// (RemediesOn) or only suggested (RemediesSuggest). "" means on, except in a data directory created by a release
+	// without remedies. [Status] reports the effective value.
 	Remedies string `json:"remedies,omitempty"`
 	// NoRequeue makes --no-requeue the default of sbatch.
 	NoRequeue bool `json:"no_requeue,omitempty"`
 	// MultiNodeLease is the lease TTL for new attempts of multi-node jobs, if it is longer than the normal TTL. 0 means
-	// one minute, unless the control plane's lease TTL is below its default.
+	// one minute, or the normal TTL if that is configured to be shorter than its default.
 	MultiNodeLease core.Duration `json:"multi_node_lease,omitzero"`
 	// QuietAfter is how long a running job may show no activity before its owner is told. 0 means 15 minutes.
 	QuietAfter core.Duration `json:"quiet_after,omitzero"`

@@ -202,7 +202,8 @@ type WorkerInfo struct {
 	Evacuation *jobs.Evacuation `json:"evacuation,omitempty"`
 	// Warnings lists the warnings in the last heartbeat, such as an unresponsive UPS.
 	Warnings []string `json:"warnings,omitempty"`
-	// Alarms report that the worker is failing or slow for a tenant and has no matching restriction.
+	// Alarms report that the worker fails a tenant's jobs or runs them slowly, while no [jobs.Restriction] keeps those
+	// jobs away from it.
 	Alarms []string `json:"alarms,omitempty"`
 }
 
@@ -223,7 +224,7 @@ type BackupStatus struct {
 	TriedAt  time.Time  `json:"tried_at"`
 	Problem  string     `json:"problem,omitempty"` // why the latest backup failed
 
-	VerifiedAt   *time.Time    `json:"verified_at,omitempty"`   // equals At if that backup was read back and no scrub has found it damaged
+	VerifiedAt   *time.Time    `json:"verified_at,omitempty"`   // equals At if that backup was read back and no later check has found it damaged
 	ScrubbedAt   *time.Time    `json:"scrubbed_at,omitempty"`   // when all backups in the location were last checked
 	Damage       string        `json:"damage,omitempty"`        // what is wrong with the stored backups
 	DamagedFiles int           `json:"damaged_files,omitempty"` // files that the last backup found damaged or missing in the data directory

@@ -382,7 +382,8 @@ func (p *planned) Undo(id entropy.JobID, now time.Time) {
 	p.stale = true
 }
 
-// Worthwhile reports whether the plan is stale or has jobs for the worker.
+// Worthwhile reports whether Pick might return a job for the worker: the plan must be recomputed, or it has jobs for
+// that worker.
 func (p *planned) Worthwhile(w entropy.WorkerID) bool {
 	return p.stale || len(p.hosts[p.index[w]].chosen) > 0
 }

@@ -12,7 +12,8 @@ import (
 // command is what every simulated job runs.
 var command = []string{"simulated"}
 
-// newJob builds the state machine for row i by submitting it. A queued job is rebuilt each time it is needed.
+// newJob builds the state machine for job i of the workload by submitting it. To save memory, a job that has never
+// started is not kept, but is rebuilt each time it is needed.
 func (r *run) newJob(i int) *entropy.Job {
 	row := &r.jobs[i]
 	s := entropy.JobSpec{Command: command, Priority: row.Priority, Tenant: row.Tenant, Queue: row.Queue, Resources: r.needs(row),
@@ -114,7 +115,8 @@ func (r *run) cut(i int, a *attempt) {
 	res.Lost += ran
 }
 
-// strike kills an attempt in an outage. Its lease ends after notice.
+// strike kills an attempt in an outage. The argument notice is the delay until the control plane detects the loss and
+// ends the lease.
 func (r *run) strike(i int, a *attempt, notice time.Duration) {
 	a.struck = true
 	r.meter.use(r, i, -1)

@@ -76,8 +76,8 @@ func Ordered(strict bool, key func(p *entropy.Policy, j *entropy.Job) float64) P
 	}
 }
 
-// keyed holds two planners for one key: a complete one, with all placement constraints, for the fault simulator, and a
-// fast one for studies.
+// keyed holds two planners that sort the queue by the same key. The embedded one enforces all placement constraints and
+// is for the fault simulator. The fast one is for studies.
 type keyed struct {
 	sim.Planner
 	fast *ordered
@@ -275,8 +275,8 @@ func (n *node) shares(amount entropy.Amount) (out []entropy.GPUShare, ok bool) {
 	return out, len(out) == int(amount/entropy.Unit)
 }
 
-// Worthwhile reports whether a worker may get a job that it could not have at the
-// last Settled.
+// Worthwhile reports whether Pick might return a job for the worker: since it was last offered the queue, capacity was
+// freed or a job was added.
 func (o *ordered) Worthwhile(w entropy.WorkerID) bool {
 	return o.nodes[w].fresh || slices.ContainsFunc(o.order, func(c *class) bool { return c.fresh })
 }

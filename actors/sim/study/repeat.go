@@ -18,8 +18,8 @@ var student = []float64{12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306,
 	2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086,
 	2.080, 2.074, 2.069, 2.064, 2.060, 2.056, 2.052, 2.048, 2.045, 2.042}
 
-// Estimates returns the figures of runs that differ in nothing but their seed. Each figure
-// is averaged over the runs that have a value for it.
+// Estimates returns the mean and confidence interval of each metric, for runs that differ only in their seed. Each
+// metric is averaged over the runs that have a value for it.
 func Estimates(runs []Summary) (all []Estimate) {
 	for _, f := range figures {
 		var values []float64
@@ -33,8 +33,8 @@ func Estimates(runs []Summary) (all []Estimate) {
 	return all
 }
 
-// has reports whether the run has a value for a figure. Counts and totals always have one.
-// A mean, quantile or ratio of nothing has none, although its field is 0.
+// has reports whether the run has a value for the named metric. Counts and totals always have one. A mean, quantile or
+// ratio has none if there were no samples, although its field is then 0.
 func (s *Summary) has(figure string) bool {
 	switch figure {
 	case "wait_mean", "wait_median", "wait_p95", "wait_max":

@@ -39,7 +39,7 @@ type run struct {
 	controlDownUntil time.Duration // end of the current control plane outage
 
 	live    map[int]*attempt     // by job
-	kept    map[int]*entropy.Job // queued or waiting again after an attempt
+	kept    map[int]*entropy.Job // jobs that are waiting to run again after an attempt
 	after   map[int][]int        // waiting jobs, keyed by the job that they depend on
 	specs   map[demand]entropy.Resources
 	reserve time.Duration // when the planner last looked for reservations

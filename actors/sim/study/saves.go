@@ -18,7 +18,8 @@ type Saves struct {
 	Seed    uint64
 }
 
-// SavesResult has the shares of the hosts' uptime, from 0 to 1, that became saved work.
+// SavesResult compares checkpoint policies. For each, it gives the fraction of the hosts' uptime, from 0 to 1, that was
+// spent on work that a checkpoint preserved.
 type SavesResult struct {
 	Learned, Hourly float64
 	BestFixed       float64       // share with the single interval that is best in hindsight
@@ -26,7 +27,8 @@ type SavesResult struct {
 	BestPerHost     float64       // share with the best interval for each kind of host
 }
 
-// Run simulates the learned interval, and fixed intervals from 30 seconds to a day, 5% apart.
+// Run simulates the checkpoint interval that a worker learns by itself. It compares that with fixed intervals from 30
+// seconds to a day, each 5% longer than the previous one.
 func (s Saves) Run() (r SavesResult) {
 	kinds := make([][][]time.Duration, len(s.MTBFs))
 	var uptime, learned, hourly, best float64 // in seconds
@@ -103,8 +105,8 @@ func (s Saves) learned(spells []time.Duration) (saved float64) {
 	return saved
 }
 
-// MonthOfCuts returns the scenario that the manual reports: 30 days on 40 hosts, of which ten each
-// fail every 2 hours, 8 hours, 2 days and 14 days on average.
+// MonthOfCuts returns the scenario that the manual reports: 30 days of power cuts on four groups of ten hosts. The
+// groups' mean times between failures are 2 hours, 8 hours, 2 days and 14 days.
 func MonthOfCuts(cost time.Duration, shape float64, seed uint64) Saves {
 	const day = 24 * time.Hour
 	return Saves{MTBFs: []time.Duration{2 * time.Hour, 8 * time.Hour, 2 * day, 14 * day}, Hosts: 10,

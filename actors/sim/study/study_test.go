@@ -82,7 +82,8 @@ func TestStrict(t *testing.T) {
 // proves J-9 in the study: under every policy, no worker is overcommitted (Run itself checks this), every job ends, and
 // equal seeds give equal results.
 func TestEveryPolicy(t *testing.T) {
-	// Jobs, rate and workers shrink together, so the load and the times of the outages still fit.
+	// The quick tier scales down the jobs, the arrival rate and the workers by the same factor. The load and the
+	// duration thus stay the same, and the outages below still occur while jobs run.
 	n, workers := testenv.Count(210, 700), testenv.Count(9, 30)
 	jobs := Synthetic{Jobs: n, Seed: 3, Rate: float64(n) / 175, Spread: 1, CPUs: 4, Priorities: 5, Tenants: 3}.Draw()
 	for i := range jobs {

@@ -68,7 +68,8 @@ type Summary struct {
 	recoveries, strikes []time.Duration
 }
 
-// Saving is the part (Saved) of the lost run time (Of) that a checkpoint interval (Every) would have preserved.
+// Saving estimates the benefit of checkpoints. Of is the run time that was lost, and Saved is the part of it that
+// checkpoints at the interval Every would have preserved.
 type Saving struct{ Every, Saved, Of time.Duration }
 
 // Sample is the fleet's state at one time.
@@ -80,10 +81,9 @@ type Sample struct {
 	Up     float64
 }
 
-// slowdownBound keeps short jobs from dominating the slowdown: it is
-// max(1, response / max(run, 10 s)), the bounded slowdown of Feitelson and
-// Rudolph, "Metrics and Benchmarking for Parallel Job Scheduling" (JSSPP 1998). The
-// response is the time from submission to success, whatever came between.
+// slowdownBound keeps short jobs from dominating the slowdown metric. A job's slowdown is max(1, response / max(run, 10
+// s)), where response is the time from submission to success, including any retries. This is the bounded slowdown of
+// Feitelson and Rudolph, "Metrics and Benchmarking for Parallel Job Scheduling" (JSSPP 1998).
 const slowdownBound = 10 * time.Second
 
 func slowdown(j *Job, r *Result) float64 {
@@ -168,7 +168,7 @@ func (s *Summary) recover() {
 	}
 }
 
-// quantile returns the smallest value that a share q of the sorted values does not exceed.
+// quantile returns the q-quantile of the sorted values, by the nearest-rank method.
 func quantile[T any](sorted []T, q float64) T {
 	i := int(q*float64(len(sorted))+.999999) - 1
 	return sorted[min(max(i, 0), len(sorted)-1)]

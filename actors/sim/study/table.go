@@ -175,7 +175,7 @@ func plain(x float64) string {
 	return strconv.FormatFloat(math.Round(x*1e6)/1e6, 'f', -1, 64)
 }
 
-// fromSeconds is exact to the microsecond.
+// fromSeconds converts seconds to a Duration, rounded to the microsecond.
 func fromSeconds(v float64) time.Duration { return time.Duration(math.Round(v*1e6)) * time.Microsecond }
 
 func decimal(d time.Duration) string {

@@ -12,9 +12,10 @@ type ActorRecord struct {
 	Saved    uint64 `json:"saved,omitempty"`    // version of the event that holds the saved state; 0 if none
 	Checksum uint32 `json:"checksum,omitempty"` // checksum of the saved state
 	Through  uint64 `json:"through,omitempty"`  // number of the last message that the saved state reflects
-	Ends     uint64 `json:"ends,omitempty"`     // Mail.Seq of the last child-end notice that the state covers
+	Ends     uint64 `json:"ends,omitempty"`     // Mail.Seq of the last notice of a child's end that the saved state reflects
 
-	// WakeAfter is set once the attempt has asked to sleep. A child-end notice with a higher Seq wakes the actor.
+	// WakeAfter is set once the attempt has asked to sleep. The actor wakes when a child ends and the notice of that
+	// has a Mail.Seq above this value.
 	WakeAfter *uint64 `json:"wake_after,omitempty"`
 	Spins     int     `json:"spins,omitempty"`  // sleeps cut short by an already queued message, since the last progress
 	Timers    []Timer `json:"timers,omitempty"` // delayed messages, the earliest first
@@ -22,7 +23,7 @@ type ActorRecord struct {
 	Began    uint64 `json:"began,omitempty"`    // version of the first start event since the last sleep
 	Read     uint64 `json:"read,omitempty"`     // number of the last message that this attempt has confirmed reading
 	Replied  uint64 `json:"replied,omitempty"`  // the highest message number that has a reply
-	Handling uint64 `json:"handling,omitempty"` // tracked after a failure: the last message delivered, until the attempt asks for more
+	Handling uint64 `json:"handling,omitempty"` // the message being handled, until the attempt asks for more; tracked only after a failure
 	Strikes  int    `json:"strikes,omitempty"`  // messages rejected since the last progress
 	Rejected int    `json:"rejected,omitempty"` // messages that the actor could not handle and that are no longer delivered
 	Unread   int    `json:"unread,omitempty"`   // messages not yet received when the actor finished
@@ -33,9 +34,9 @@ type ActorRecord struct {
 	Stale bool `json:"stale,omitempty"` // the attempt started before the control plane was restored
 
 	Claims    uint64 `json:"claims,omitempty"`    // version of the oldest event with an open [ChildClaim]; 0 if there is none
-	Children  int    `json:"children,omitempty"`  // children and timers that the saved state does not cover
+	Children  int    `json:"children,omitempty"`  // children and timers whose requests the saved state does not reflect
 	Unclaimed int    `json:"unclaimed,omitempty"` // the subset of Children that the latest attempt has not requested again
-	Abandoned int    `json:"abandoned,omitempty"` // children and timers still unclaimed when the replay finished
+	Abandoned int    `json:"abandoned,omitempty"` // children and timers of earlier attempts that a retry never requested again
 }
 
 // Timer is a delayed message.
@@ -52,7 +53,7 @@ type ActorAttrs struct {
 	Ends      uint64  `json:"ends,omitempty"`       // state_saved; see ActorRecord for the fields of the same name
 	WakeAfter *uint64 `json:"wake_after,omitempty"` // state_saved, children_claimed
 	Checksum  uint32  `json:"checksum,omitempty"`   // state_saved
-	Spare     bool    `json:"spare,omitempty"`      // state_saved: the claims of earlier attempts stay open
+	Spare     bool    `json:"spare,omitempty"`      // state_saved: this attempt may still take over the children of earlier attempts
 
 	Claims    []ChildClaim `json:"claims,omitempty"` // children_claimed, which also sets Children and Unclaimed
 	Children  int          `json:"children,omitempty"`
@@ -63,7 +64,8 @@ type ActorAttrs struct {
 	Unread   int     `json:"unread,omitempty"`   // the job's final event
 }
 
-// ChildClaim records which child job or delayed message belongs to a request that an actor's attempt made.
+// ChildClaim records which child job or delayed message belongs to a request that an actor's attempt made. A later
+// attempt that repeats the request gets the same child instead of a new one.
 type ChildClaim struct {
 	Request string `json:"request,omitempty"` // unique within the attempt; "" removes the claim on a child that was refused
 	Work    string `json:"work,omitempty"`    // hash of the requested work
