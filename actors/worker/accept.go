@@ -39,7 +39,7 @@ func (s *session) claims(ctx context.Context) {
 		fresh, busy := s.n.slots.reserve(s.takeGrants(reply.Assignments, seq, asked))
 		s.n.slots.queueAhead(&reply, ahead, time.Now())
 		s.take(fresh)
-		if len(reply.Assignments) > 0 || boottime.Now()-asked < longPoll-time.Second { // the margin allows for drift between the two clocks
+		if len(reply.Assignments) > 0 || boottime.Now()-asked < longPoll-time.Second { // the 1 s margin allows for drift against the control plane's clock
 			s.polls.wake()
 		}
 		for _, a := range busy {
@@ -48,8 +48,8 @@ func (s *session) claims(ctx context.Context) {
 	}
 }
 
-// awaitNeed blocks until the worker has free slots or needs to claim jobs ahead, and returns both counts.
-// Both are 0 when ctx ends.
+// awaitNeed blocks until the worker needs jobs. It returns the number of free slots, and the number of extra jobs to
+// claim ahead of having a slot for them. Both are 0 when ctx ends.
 func (s *session) awaitNeed(ctx context.Context) (want, ahead int) {
 	for ctx.Err() == nil {
 		if ahead, want = s.aheadWanted(), s.n.slots.free(); want+ahead > 0 && !s.n.draining() {
@@ -63,8 +63,9 @@ func (s *session) awaitNeed(ctx context.Context) (want, ahead int) {
 	return 0, 0
 }
 
-// paceUnusable delays a claim while the allowlist cannot be read, and reports false when ctx ends.
-// The worker keeps claiming, because its refusals tell users what is wrong.
+// paceUnusable delays a claim by a second if the allowlist cannot be read. It reports false if ctx ends first. The
+// worker must refuse every job in that state, but it keeps claiming, because the refusal messages tell users what is
+// wrong.
 func (n *Node) paceUnusable(ctx context.Context) bool {
 	if n.allow == nil {
 		return true
@@ -115,14 +116,14 @@ func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entro
 			s.end(errStale)
 			break
 		}
-		_ = s.sendReturns(ctx) // return grants before their jobs are reassigned; reportGrants retries on failure
+		_ = s.sendReturns(ctx) // give unused grants back before their jobs are reassigned; reportGrants retries on failure
 	}
 	s.unanswered = &req
 	return entropy.ClaimReply{}, false
 }
 
 // take checks, ACKs and starts claimed assignments in the background. Each assignment with inputs gets its own
-// goroutine, so that its download does not delay the others. It overwrites the slice as.
+// goroutine, so that its download does not delay the others. The caller's slice is overwritten.
 func (s *session) take(as []entropy.Assignment) {
 	plain := as[:0]
 	var refused []entropy.Refusal
@@ -184,8 +185,8 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "its slot or GPU is still in use by an attempt that is stopping"), true)})
 }
 
-// takeAfter takes an assignment once an earlier attempt's result is delivered, because the ACK would supersede
-// that result.
+// takeAfter waits until the result of the job's earlier attempt has been delivered, and then takes the assignment.
+// ACKing the new attempt first would make the control plane discard that result. It waits at most acceptBudget.
 func (s *session) takeAfter(answered <-chan struct{}, a entropy.Assignment) {
 	select {
 	case <-answered:
@@ -196,7 +197,7 @@ func (s *session) takeAfter(answered <-chan struct{}, a entropy.Assignment) {
 	s.take([]entropy.Assignment{a})
 }
 
-// acceptBudget is how long an assignment may wait here before it is ACKed.
+// acceptBudget returns how long the worker may hold a claimed assignment before it must ACK or refuse it.
 func acceptBudget(a *entropy.Assignment) time.Duration {
 	if a.AckTimeout > 0 {
 		return a.AckTimeout.D() / 2
@@ -282,11 +283,12 @@ func (s *session) begin(as []entropy.Assignment) {
 	s.start(s.ack(as), halt{})
 }
 
-// ack ACKs assignments and returns those that the control plane confirmed. Their lease deadlines are measured
-// from just before the first request. It overwrites the slice as.
+// ack ACKs assignments and returns those that the control plane confirmed. Their lease deadlines are measured from just
+// before the first request. The caller's slice is overwritten.
 func (s *session) ack(as []entropy.Assignment) []entropy.Assignment { return s.ackInPlaceOf(as, nil) }
 
-// ackInPlaceOf is ack for assignments that were claimed ahead, and take the slots of ended ones.
+// ackInPlaceOf is like ack, but also tells the control plane which ended assignments gave up their slots to the new
+// ones. This is needed for assignments that were claimed ahead, before the worker had a free slot.
 func (s *session) ackInPlaceOf(as []entropy.Assignment, ended []entropy.Held) []entropy.Assignment {
 	items := make([]entropy.Held, len(as))
 	for i := range as {
@@ -309,7 +311,7 @@ func (s *session) ackInPlaceOf(as []entropy.Assignment, ended []entropy.Held) []
 			continue
 		case len(ended) > 0: // expected when the job went to another, idle worker
 			s.n.log.Debug("a job that was claimed ahead is not started here", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
-			s.n.slots.dropAhead() // the scheduler has dropped the others too
+			s.n.slots.dropAhead() // the scheduler has also dropped the other jobs that were claimed ahead
 		default:
 			s.n.log.Info("assignment was taken back before it began", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
 		}
@@ -353,8 +355,9 @@ func (s *session) sendAck(items, ended []entropy.Held) []entropy.ItemResult {
 	return nil
 }
 
-// start passes ACKed assignments to their executors. If h is set, they are recorded and reported as ended
-// without running. It continues after the session ends, because the control plane considers them started.
+// start passes ACKed assignments to their executors. A nonzero h gives a reason not to run them; the executors then
+// only record and report them as ended. The call continues even if the session ends, because the control plane already
+// considers the assignments started.
 func (s *session) start(as []entropy.Assignment, h halt) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()

@@ -19,8 +19,8 @@ import (
 // inTree reports whether an assignment is for an actor or for a descendant of an actor.
 func inTree(a *entropy.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
 
-// actorsWithout returns the assignments of the actor jobs on ex that have not been given servers, the control plane's
-// current URLs.
+// actorsWithout returns the actor jobs on the executor ex that have not been told the control plane's current URLs. The
+// servers argument lists those URLs, separated by commas.
 func (s *slots) actorsWithout(servers string, ex executor) (ids []entropy.AssignmentID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,8 +41,8 @@ func (s *slots) noteServers(id entropy.AssignmentID, servers string) {
 	}
 }
 
-// updateActors gives running actors the control plane's URLs if they have changed, in a file that
-// their clients read when a call fails. It runs after each heartbeat.
+// updateActors tells running actors when the control plane's URLs have changed. It writes the URLs to a file that an
+// actor's API client reads when a call fails. It runs after each heartbeat.
 func (n *Node) updateActors() {
 	if n.exec == nil || n.conf.Server == nil || !n.updatingActors.TryLock() {
 		return
@@ -77,9 +77,9 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 	return nil
 }
 
-// withPair appends the addresses of a failover pair of control planes to servers, if that is a single URL. This is
-// needed for earlier releases, which send no [entropy.HeaderPlanes]. The URL must use TLS, which proves that an address
-// belongs to this cluster.
+// withPair adds the addresses of a failover pair of control planes to servers, a comma-separated list of URLs. This is
+// needed for earlier releases, which do not announce the pair in [entropy.HeaderPlanes]. The list is extended only if
+// it is a single https URL, because TLS proves that an added address belongs to this cluster.
 func withPair(servers string, addresses []string) string {
 	host, secure := strings.CutPrefix(servers, "https://")
 	for _, address := range addresses {
@@ -92,13 +92,13 @@ func withPair(servers string, addresses []string) string {
 	return servers
 }
 
-// answerSignal carries out a signal order, and writes the outcome to its tunnel.
+// answerSignal sends a job the signal that the order names, and writes the outcome to conn.
 func (n *Node) answerSignal(ctx context.Context, conn io.WriteCloser, o *entropy.TunnelOrder) {
 	defer conn.Close()
 	sent, err := n.exec.signal(ctx, supervisor.Signal{AssignmentID: o.AssignmentID, Name: o.Signal, Steps: o.Steps})
 	switch {
 	case err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid:
-		return // the supervisor may have sent it: no answer means an unknown outcome
+		return // the signal may have been sent; closing without a reply reports an unknown outcome
 	case err == nil && !sent:
 		err = entropy.Errorf(entropy.CodeConflict, "the process of job %s has not started yet, or has exited", o.JobID)
 	}

@@ -11,19 +11,21 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// A worker that runs short jobs without grants claims jobs ahead of having slots for them; see
-// [entropy.ClaimReply]. When a job ends, the next takes its slot with one ACK. Results follow later, in batches.
+// To keep its slots busy with short jobs that each need an ACK, a worker claims jobs ahead: before it has slots for
+// them. See [entropy.ClaimReply]. When a job ends, a single ACK hands its slot to the next job. The results are
+// reported later, in batches.
 
 const (
-	// aheadPerSlot bounds the jobs that are claimed ahead. A worker asks for as many as it ended
-	// in the last aheadWindow, so that it starts them before they expire.
+	// aheadPerSlot limits how many jobs per slot are claimed ahead. Within that limit, a worker asks for as many jobs
+	// as it finished during the last aheadWindow, so that it can start them all before their ACK timeouts pass.
 	aheadPerSlot = 16
 	aheadWindow  = time.Second
 	// maxResultDelay limits how long results are batched while jobs claimed ahead keep the slots busy.
 	maxResultDelay = 200 * time.Millisecond
 )
 
-// ahead is the part of [slots] that concerns jobs that are claimed ahead. It is guarded by slots.mu.
+// ahead is the part of [slots] that tracks jobs that were claimed ahead and are waiting for a free slot. It is guarded
+// by slots.mu.
 type ahead struct {
 	waiting []claimedAhead
 	vacated []entropy.Held // ended assignments whose slots no waiting job has taken yet, newest last
@@ -42,8 +44,8 @@ type claimedAhead struct {
 	until time.Time
 }
 
-// simple reports whether an assignment holds nothing but its slot and resources, so that they
-// are free as soon as its processes have ended.
+// simple reports whether an assignment's slot and resources can be reused as soon as its processes exit. That excludes
+// jobs with GPUs or checkpoints, multi-node jobs, and actors and their descendants.
 func simple(a *entropy.Assignment) bool {
 	return len(a.GPUs) == 0 && a.Members == 0 && !inTree(a) && a.Spec.Checkpoint == nil
 }
@@ -66,8 +68,8 @@ func (s *slots) successors() int {
 	return min(len(s.ahead.waiting), len(s.ahead.vacated), s.unheld(), entropy.MaxBatch)
 }
 
-// queueAhead queues the jobs that a claim returned ahead; asked is the number requested. A job that is already
-// queued is replaced.
+// queueAhead queues the jobs in reply.Ahead until slots become free. The asked argument is the number of such jobs that
+// the claim requested. A job that is already queued is replaced.
 func (s *slots) queueAhead(reply *entropy.ClaimReply, asked int, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,8 +169,9 @@ func (s *slots) stocked() <-chan struct{} {
 	return s.ahead.stocked
 }
 
-// resultDelay returns how long to batch results before flushing and reporting them. This is the estimated time
-// until all waiting jobs have started, so the last results of a queue are not delayed.
+// resultDelay returns how long to collect results before flushing and reporting them as one batch. It is the estimated
+// time until all waiting jobs have started, capped at maxResultDelay. The delay therefore falls to zero as the worker
+// runs out of jobs, and the last results are reported at once.
 func (s *slots) resultDelay(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,8 +184,9 @@ func (s *slots) resultDelay(now time.Time) time.Duration {
 	return min(time.Duration(len(a.waiting))*between, maxResultDelay)
 }
 
-// gatherExits returns an executor's next batch of exits. It returns early, with none, if the waiting jobs are
-// dropped, because further jobs may depend on the batched results.
+// gatherExits returns an executor's next batch of job exits. While jobs wait for slots, it lets the batch grow for a
+// short time. If dropAhead discards those jobs meanwhile, it returns no exits, and the caller's next call gets the
+// batch without delay. That matters because the next jobs to run may depend on these results.
 func (n *Node) gatherExits(ctx context.Context, ex executor, after uint64) ([]spool.Exit, error) {
 	gathering, delay := n.slots.whileGathering(ctx), n.slots.resultDelay(time.Now())
 	if delay > 0 {
@@ -195,7 +199,7 @@ func (n *Node) gatherExits(ctx context.Context, ex executor, after uint64) ([]sp
 	return exits, err
 }
 
-// whileGathering returns a child of life that the next dropAhead cancels.
+// whileGathering returns a context that ends with the given context, or at the next call to dropAhead.
 func (s *slots) whileGathering(life context.Context) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -205,9 +209,9 @@ func (s *slots) whileGathering(life context.Context) context.Context {
 	return s.ahead.gathering
 }
 
-// aheadWanted returns how many jobs the session's next claim asks for ahead.
+// aheadWanted returns how many jobs the next claim should request beyond the worker's free slots.
 func (s *session) aheadWanted() int {
-	if !s.reg.Ahead || s.n.exec != nil && !s.n.exec.signals() { // see gainFeatures
+	if !s.reg.Ahead || s.n.exec != nil && !s.n.exec.signals() { // gainFeatures replaces an old supervisor, and no job may start meanwhile
 		return 0
 	}
 	return s.n.slots.lacksAhead(time.Now())

@@ -33,8 +33,8 @@ func attachable(x *spool.Exit) bool {
 	return !x.Checkpoint && len(x.Files) < fewArtifacts && attachedSize(x) <= maxAttached
 }
 
-// attach reads the attachments of a batch, and returns the results to report now. It puts the others back in
-// the outbox.
+// attach loads the output and artifacts to attach to each result in a batch, and returns the results to report now. A
+// result whose attachment cannot be read, or does not fit in this request, goes back to the outbox.
 func (s *session) attach(batch []*result) (now []*result) {
 	room := int64(maxAttachedPerCall)
 	for _, r := range batch {

@@ -64,14 +64,14 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 	return nil
 }
 
-// followsPredecessors reports whether a batch job could run in the submitter's directory or in a
-// copy, and continues the work of other jobs or attempts that had the same choice.
+// followsPredecessors reports whether a batch job's working directory depends on where earlier jobs or attempts ran.
+// That is the case if the job continues their work, and may run either in the submitter's directory or in a copy of it.
 func followsPredecessors(spec *entropy.JobSpec) bool {
 	return shipped.Is(spec) && !spec.Batch.Copy && len(shipped.Dependencies(spec)) > 0
 }
 
-// takeLikePredecessors takes a job for which followsPredecessors is true, and runs it where its predecessors
-// left their files.
+// takeLikePredecessors takes a batch job that continues the work of earlier jobs or attempts. It runs the job where
+// they left their files: in the submitter's directory, or in a copy of it.
 func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
 	defer cancel()
@@ -90,8 +90,8 @@ func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	s.take([]entropy.Assignment{a})
 }
 
-// startOf extracts the initial state of a shipped directory from the control plane's reply. It returns nil if
-// the reply has none.
+// startOf extracts from the control plane's reply the initial state of a shipped directory, which is a batch job's copy
+// of the submitter's directory. It returns nil if the reply has none.
 func startOf(results *entropy.JobResults, err error) (start *shipped.Start, _ error) {
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
 		return &shipped.Start{Problem: entropy.AsError(err).Message}, nil
@@ -102,8 +102,9 @@ func startOf(results *entropy.JobResults, err error) (start *shipped.Start, _ er
 	return start, err
 }
 
-// planCopy saves the initial state of a shipped directory for the supervisor, which fails the job if its files no
-// longer exist. Refusing the job instead would leave it waiting for another worker.
+// planCopy writes the initial state of a batch job's copy of the submitter's directory to the workspace, where the
+// supervisor reads it. If the files for that state no longer exist, the supervisor fails the job. Refusing the job
+// instead would leave it waiting for another worker.
 func (n *Node) planCopy(a *entropy.Assignment, results *entropy.JobResults, err error) error {
 	if !n.supervisorHello().Copies {
 		return err
@@ -120,8 +121,8 @@ var (
 	errOtherDirectory = errors.New("the worker has another directory with that path")
 )
 
-// checkDirectory returns an error if a submitter's jobs cannot run in dir. If parents identifies dir's ancestors, it also
-// accepts a directory that has replaced dir.
+// checkDirectory returns an error if a submitter's jobs cannot run in dir. The optional parents argument identifies the
+// ancestors of dir. With it, a new directory at the same path under those ancestors is accepted too.
 func (n *Node) checkDirectory(dir *entropy.Directory, parents, submitter string) error {
 	as := n.accounts.equivalentTo(&entropy.Assignment{Submitter: submitter})
 	if n.allow != nil {
@@ -150,7 +151,8 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents, submitter string)
 	})
 }
 
-// answerProbe checks a directory and writes the problem to a tunnel, or "" if jobs can run there.
+// answerProbe checks whether jobs can run in a directory. It writes the problem to conn as a JSON string, which is
+// empty if they can.
 func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
 	defer conn.Close()
 	problem := ""

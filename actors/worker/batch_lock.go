@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// checkUnlocked returns an error if another attempt of a batch job still runs in its directory. An ACK would
-// supersede that attempt; without one, its worker can still reclaim the job. The check shortens a.AckTimeout.
+// checkUnlocked returns an error if another attempt of a batch job is still running in the job's directory. ACKing the
+// new attempt would supersede the running one. As long as no ACK is sent, the running attempt's worker can still get
+// the job back. The time that the check takes is subtracted from a.AckTimeout.
 func (n *Node) checkUnlocked(ctx context.Context, a *entropy.Assignment) error {
 	if a.Spec.Batch == nil {
 		return nil

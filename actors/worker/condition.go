@@ -43,9 +43,9 @@ func (n *Node) newChecks() []*condition.Watch {
 
 func (n *Node) diskCheck() *condition.Watch { return n.checks[0] }
 
-// beatWithoutJobs handles a heartbeat for which the node could not list its assignments. If the disk is the cause, the
-// heartbeat reports only that problem: the leases expire, but the worker is shown as unfit instead of lost. Otherwise
-// no heartbeat is sent.
+// beatWithoutJobs is called when a heartbeat is due but the node cannot list its assignments. If the disk is the cause,
+// it sends a heartbeat that reports only that problem. The leases then expire, but users see the worker as unfit
+// instead of lost. For other causes it sends no heartbeat.
 func (s *session) beatWithoutJobs(seq uint64, patience time.Duration, cause error) error {
 	if s.ctx.Err() != nil {
 		return nil //nolint:nilerr // the session has ended

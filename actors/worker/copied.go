@@ -66,8 +66,8 @@ func lockHeld(file string) bool {
 	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 
-// spoolEmpty reports whether a state directory holds no job and no result. A nonempty copy whose original is
-// stopped is treated as moved, and must deliver its results.
+// spoolEmpty reports whether a state directory holds no job and no result. If a copied directory does hold some, and no
+// supervisor runs in the original, separateCopy assumes that it was moved and keeps the results for delivery.
 func spoolEmpty(state string) bool {
 	s, err := spool.Open(spool.Config{Path: filepath.Join(state, "spool.log")})
 	if err != nil {

@@ -47,7 +47,7 @@ type result struct {
 	answered  chan struct{}      // closed to release that attempt; nil unless it is waiting
 }
 
-// outbox holds results from when they are read from the spool until they get a verdict.
+// outbox holds the results that have been read from the spool and are waiting for the control plane's verdict.
 type outbox struct {
 	ready   *queue[*result] // ready to report
 	uploads *queue[*result] // have files to upload first
@@ -121,7 +121,8 @@ func (o *outbox) settle(ids ...entropy.AssignmentID) {
 	}
 }
 
-// settled returns a channel that is closed once all results from earlier sessions are delivered or parked.
+// settled returns a channel that is closed once every result from earlier sessions has been delivered, or set aside by
+// park.
 func (o *outbox) settled() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -156,8 +157,9 @@ func (o *outbox) has(id entropy.AssignmentID) bool {
 	return o.tracked[id] != nil
 }
 
-// awaitSuccess returns a channel that is closed when the successful result of an earlier attempt of the job gets
-// its verdict. It returns nil if there is no such result, or if the assignment has already waited for it.
+// awaitSuccess looks for an undelivered, successful result of an earlier attempt of the assignment's job. It returns a
+// channel that is closed when the control plane has answered that result. It returns nil if there is no such result, or
+// if the assignment has already waited for it.
 func (o *outbox) awaitSuccess(a *entropy.Assignment) <-chan struct{} {
 	if a.Attempt <= 1 {
 		return nil
@@ -175,7 +177,8 @@ func (o *outbox) awaitSuccess(a *entropy.Assignment) <-chan struct{} {
 	return nil
 }
 
-// releaseSuccessor ends the wait of awaitSuccess. The caller holds outbox.mu.
+// releaseSuccessor closes the channel that awaitSuccess returned, which lets the job's next attempt proceed. The caller
+// holds outbox.mu.
 func (r *result) releaseSuccessor() {
 	if r.answered != nil {
 		close(r.answered)
@@ -207,7 +210,8 @@ func (o *outbox) park(r *result) {
 	o.settle(r.exit.ID())
 }
 
-// unpark requeues the parked results, because the control plane may have been restored in the meantime.
+// unpark requeues the results that the control plane did not recognize. It may recognize them now, if it has been
+// restored from a backup in the meantime.
 func (o *outbox) unpark() {
 	o.mu.Lock()
 	again := make([]*result, 0, len(o.parked))
@@ -352,8 +356,8 @@ func final(v entropy.Verdict) bool {
 	return v == entropy.VerdictAccepted || v == entropy.VerdictSuperseded || v == entropy.VerdictRefused
 }
 
-// handleCompleteError handles a failed Complete call. If the control plane rejected the whole request, it bisects the batch
-// to find the offending result, and parks it.
+// handleCompleteError handles a failed Complete call, and returns the results to report again. If the control plane
+// rejected the whole request, it bisects the batch to find the offending result, and sets that result aside.
 func (s *session) handleCompleteError(rest []*result, err error) []*result {
 	if s.ctx.Err() == nil {
 		s.endIfStale(err)

@@ -21,8 +21,8 @@ import (
 // evacuateInterval is how often the node checks its jobs during an evacuation.
 const evacuateInterval = 100 * time.Millisecond
 
-// evacuator is the state of the node's evacuation. It needs no session, so it also works while
-// the control plane is unreachable.
+// evacuator holds the state of an evacuation, in which the node finishes or hands back all its jobs before a deadline.
+// It needs no session, so it also works while the control plane is unreachable.
 type evacuator struct {
 	news chan struct{} // signaled when the report changes, to trigger an early heartbeat
 
@@ -130,13 +130,14 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	idle := n.slots.used() == 0 // read before the inventory, which still lists an assignment that leaves its slot meanwhile
+	idle := n.slots.used() == 0 // read first: a job that leaves its slot after this is still listed in the inventory below
 	held, err := n.inventory(ctx)
 	if err != nil {
 		n.log.Debug("the evacuation cannot list the jobs yet", slog.Any("error", err))
 		return false
 	}
-	// Do not wait for results that were parked before the evacuation; the control plane does not recognize them.
+	// Do not wait for results that were set aside before the evacuation because the control plane did not recognize
+	// them.
 	held = slices.DeleteFunc(held, func(h entropy.Held) bool { return e.jobs[h.AssignmentID] == nil && n.out.isParked(h.AssignmentID) })
 	n.noteDepartures(held)
 	var stops []entropy.StopDirective
@@ -175,8 +176,8 @@ func (n *Node) noteDepartures(held []entropy.Held) {
 	}
 }
 
-// advanceJob takes the next step for one job. It returns the grace period if the job is to be
-// stopped, else 0. Stops are repeated, because a job that is starting may miss one.
+// advanceJob takes the next evacuation step for one job. It returns the grace period if the job must be stopped, and
+// otherwise 0. It asks for the stop again on every call, because a job that is still starting may miss the request.
 func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d demands) (grace time.Duration) {
 	if h.Spooled {
 		j.State, j.Detail = entropy.EvacuatedOnDisk, "it has exited; its result and any last checkpoint are not uploaded yet, and stay on the worker's disk"

@@ -36,8 +36,8 @@ func (p *prospect) estimate() (rest time.Duration, known bool) {
 }
 
 // mayFinish reports whether to let the job keep running. A job with checkpoints loses nothing by stopping, so it
-// continues only if it should finish while there is still time to save. Any other job would lose all its work, so it
-// continues as long as possible unless it is far from finishing.
+// continues only if it is expected to finish before the midpoint of the evacuation, which still leaves time to save.
+// Any other job would lose all its work, so it continues as long as possible unless it is far from finishing.
 func (p *prospect) mayFinish() bool {
 	rest, known := p.estimate()
 	if p.Saves {

@@ -63,7 +63,8 @@ type demands struct {
 	ids      []string
 }
 
-// triggers tracks each trigger's demand separately, so that one trigger cannot cancel another's.
+// triggers tracks the evacuation request of each trigger: the operator, a local command or a power supply. They are
+// kept apart so that one trigger cannot cancel another's request.
 type triggers struct {
 	changed chan struct{} // signaled after a change
 
@@ -113,8 +114,10 @@ func (t *triggers) setLocal(trigger string, d demand, warning string) (fresh boo
 	return fresh
 }
 
-// obey applies the operator's evacuation request from directives. Directives arrive by both heartbeat and poll, so
-// it ignores older versions. A lower version that persists is accepted, because the session has then restarted.
+// obey applies the operator's evacuation request, or its absence, from the control plane's directives. Directives
+// arrive by both heartbeat and long poll, possibly out of order, so it ignores a version lower than the last one
+// applied. After callTimeout it accepts a lower version: that cannot be a late reply, so the session's numbering has
+// restarted.
 func (t *triggers) obey(incarnation uint64, d entropy.Directives, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

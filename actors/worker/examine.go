@@ -74,9 +74,9 @@ type Examination struct {
 	Trial   supervisor.Trial // the results of test processes that exceeded their limits
 }
 
-// Examine tests which limits the worker in dataDir enforces. If no worker is running, it starts a temporary
-// supervisor to test what a worker started by this process would enforce. command is then used like
-// Config.SupervisorCommand.
+// Examine tests which limits the worker in dataDir enforces. If no worker is running, it starts a temporary supervisor
+// to test what a worker started by this process would enforce. The command argument starts that supervisor, as
+// Config.SupervisorCommand does.
 func Examine(ctx context.Context, dataDir string, command []string) (x Examination, err error) {
 	c, err := supervisor.Dial(ctx, dataDir)
 	switch {

@@ -109,7 +109,7 @@ func (g *gpus) seen() *device.Inventory {
 	return g.found
 }
 
-// freshGPUs is the maximum age of the inventory when a job is given a GPU.
+// freshGPUs is how old the last GPU scan may be when a job is given a GPU. If it is older, the worker scans again.
 const freshGPUs = 10 * time.Second
 
 // examineFailures checks the node after a job has failed, and tells the job's owner if one of its GPUs is faulty.

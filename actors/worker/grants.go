@@ -17,12 +17,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// The agent passes grants to the queues of its executors, and tells the control plane which
-// have started and which are returned; see [entropy.Grant].
+// grantOrder adds grants to an executor's queue, or takes them out. A grant is a job that may start without an ACK; see
+// [entropy.Grant]. The agent later tells the control plane which grants have started, and gives the others back.
 
 type grantOrder = grantqueue.Order[supervisor.StartItem]
 
-// recalls serializes the queuing of new grants with the control plane's recalls.
+// recalls tracks the control plane's requests to give back the granted jobs that have not started. Its mutex keeps such
+// a request from racing with the queuing of new grants.
 type recalls struct {
 	mu      sync.Mutex
 	through uint64 // the highest claim number that was recalled; see entropy.Directives.Recall
@@ -34,9 +35,9 @@ func (s *session) acceptsGrants() bool {
 	return s.reg.Grants && (s.n.exec == nil || s.n.exec.queuesGrants())
 }
 
-// takeGrants queues the grants in a claim's reply, and returns the other assignments. sent is the boot clock time of
-// the claim's first request. A grant that cannot run here is returned rather than refused: the job comes back as a
-// normal assignment, and is refused then.
+// takeGrants queues the grants (jobs that may start without an ACK) in a claim's reply, and returns the other
+// assignments. The sent argument is the boot clock time of the claim's first request. A grant that cannot run on this
+// worker is given back rather than refused: the job comes again as a normal assignment, and is refused then.
 func (s *session) takeGrants(as []entropy.Assignment, seq uint64, sent time.Duration) (others []entropy.Assignment) {
 	if !slices.ContainsFunc(as, func(a entropy.Assignment) bool { return a.Grant.Slots > 0 }) {
 		return as
@@ -82,7 +83,8 @@ func (n *Node) updateGrants(ctx context.Context, ex executor, o grantOrder) erro
 	return err
 }
 
-// pollGrants collects the grant reports of all executors. If recall is set, they give up all waiting grants.
+// pollGrants asks every executor which granted jobs have started and which will not start. If recall is true, the
+// executors also give up all granted jobs that are still waiting.
 func (n *Node) pollGrants(ctx context.Context, recall bool) (err error) {
 	for _, ex := range n.executors() {
 		err = cmp.Or(err, n.updateGrants(ctx, ex, grantOrder{Recall: recall}))
@@ -90,8 +92,8 @@ func (n *Node) pollGrants(ctx context.Context, recall bool) (err error) {
 	return err
 }
 
-// recall returns the waiting grants to the control plane. The argument is the claim number from a recall directive; a
-// number that was already handled is ignored.
+// recall gives the granted jobs that have not started back to the control plane, at its request. The argument is the
+// number of the last claim that the request covers. A number that was already handled is ignored.
 func (s *session) recall(through uint64) {
 	s.recalls.mu.Lock()
 	defer s.recalls.mu.Unlock()
@@ -180,8 +182,9 @@ func (n *Node) finishGrants(ctx context.Context) {
 	}
 }
 
-// returnLastGrants runs after the worker has announced its shutdown. It repeats the interrupted claim and returns
-// its grants, because the control plane treats unreturned grants as possibly started.
+// returnLastGrants runs after the worker has announced its shutdown. The shutdown may have interrupted a claim whose
+// reply contained granted jobs, so it repeats that claim and gives the jobs back. Otherwise the control plane would
+// have to assume that they may have started.
 func (s *session) returnLastGrants(ctx context.Context) error {
 	if r := s.unanswered; r != nil && s.recalls.newest > 0 {
 		r.Wait = 0

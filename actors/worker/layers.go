@@ -17,7 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// A job's project is one layer in the cache, and all its inputs together are another.
+// A layer is a tree of files in the worker's cache, which is mounted or copied into a job's workspace. A job's project
+// is one layer, and all its inputs together are another.
 
 // At or above either threshold, mounting a job's files is faster than copying them.
 const (

@@ -59,7 +59,7 @@ func (s *session) takeMember(a entropy.Assignment) {
 	}
 	s.start([]entropy.Assignment{a}, stopped)
 	if a.Spec.Setup != nil {
-		retry.Wake(s.n.evac.news) // send a heartbeat early, because the other members wait for it
+		retry.Wake(s.n.evac.news) // send a heartbeat early, because the other members wait for news of this one's setup
 	}
 }
 

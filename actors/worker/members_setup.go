@@ -8,11 +8,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// setupBeat is the heartbeat interval during a setup, so that the members of a job start close together.
+// setupBeat is the heartbeat interval while a job's setup command runs. The members of a multi-node job learn through
+// heartbeats that all setups have finished, so a short interval lets them start at nearly the same time.
 const setupBeat = time.Second
 
-// followSetups starts the commands of the multi-node members listed in proceed, which were waiting for the other
-// members' setup. It also records whether any held assignment is still in its setup.
+// followSetups lets members of multi-node jobs start their commands once all members have finished their setup. The
+// proceed argument lists the members that may start. It also records whether any held assignment is still in its setup.
 func (s *session) followSetups(ctx context.Context, held []entropy.Held, proceed []entropy.AssignmentID) {
 	for _, h := range held {
 		s.settingUp = s.settingUp || h.Phase == entropy.PhaseSetup || h.Phase == entropy.PhaseReady

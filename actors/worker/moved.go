@@ -10,8 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// checkMoved refuses a state directory that was moved to another file system under running jobs. Their supervisor
-// has lost its lock and socket, so a second one would kill the jobs, and lose its own directories when the first exits.
+// checkMoved returns an error if the state directory was moved to another file system while jobs were running. Such a
+// move copies the files, so the jobs' supervisor no longer holds the directory's lock or socket. A second supervisor
+// would kill the jobs, and the first would delete the second's directories when it exits.
 func checkMoved(state string) error {
 	holder, _ := os.ReadFile(filepath.Join(state, "supervisor.lock")) // a new directory has no lock file
 	pid := strings.TrimSpace(string(holder))

@@ -244,8 +244,8 @@ func (n *Node) windDown(life context.Context) {
 	n.awaitDelivery(ctx)
 }
 
-// awaitDelivery blocks until the handlers' results are delivered or parked, ctx ends, or the control plane is
-// unreachable. It does not wait for the results of commands, because the supervisor outlives this process.
+// awaitDelivery blocks until the control plane has answered all results of Go handlers, ctx ends, or the control plane
+// is unreachable. It does not wait for the results of commands, because the supervisor outlives this process.
 func (n *Node) awaitDelivery(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

@@ -33,7 +33,7 @@ type paced struct {
 	Signal   string        `json:"signal"`
 	Fixed    time.Duration `json:"fixed,omitempty"` // the job's own checkpoint interval; 0 lets the pacer choose one
 	Members  int           `json:"members,omitempty"`
-	Follower bool          `json:"follower,omitempty"` // a member other than 0: it gets no periodic requests
+	Follower bool          `json:"follower,omitempty"` // a multi-node member other than member 0; it gets no periodic requests
 	Cost     pace.Cost     `json:"cost"`
 	Since    time.Duration `json:"since"` // time of its start, latest request or latest save
 
@@ -41,14 +41,14 @@ type paced struct {
 	waiting  bool          // the request at Since is unanswered
 	ready    time.Time     // time of the latest checkpoint before that request
 	requests chan struct{} // delivers requests to a Go handler; nil for a command
-	retryAt  time.Duration // 0 unless the latest request reached no handler
+	retryAt  time.Duration // when to signal again because the job had no signal handler; otherwise 0
 }
 
 func newPacer() *pacer {
 	return &pacer{added: make(chan struct{}, 1), state: pacerState{Jobs: map[entropy.AssignmentID]*paced{}}}
 }
 
-// begin starts pacing a command that is about to run, if its job has a checkpoint signal.
+// begin starts scheduling checkpoint requests for a command that is about to run, if its job has a checkpoint signal.
 func (p *pacer) begin(a *entropy.Assignment, now time.Duration) {
 	policy := a.Spec.Checkpoint
 	if policy.SignalName() == "" || a.Guest() {
@@ -59,7 +59,8 @@ func (p *pacer) begin(a *entropy.Assignment, now time.Duration) {
 	p.add(a.AssignmentID, &paced{Job: a.JobID, Signal: policy.SignalName(), Fixed: policy.Interval.D(), Members: a.Members, Follower: a.Rank > 0, Since: now})
 }
 
-// subscribe starts pacing a Go handler, and returns the channel on which the handler receives save requests.
+// subscribe starts scheduling checkpoint requests for a Go handler, and returns the channel on which the handler
+// receives them.
 func (p *pacer) subscribe(r *Run) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +75,7 @@ func (p *pacer) subscribe(r *Run) chan struct{} {
 	return j.requests
 }
 
-// add starts pacing an assignment. The caller holds mu.
+// add starts scheduling checkpoint requests for an assignment. The caller holds mu.
 func (p *pacer) add(id entropy.AssignmentID, j *paced) {
 	p.state.Jobs[id] = j
 	retry.Wake(p.added)
@@ -89,8 +90,9 @@ func (p *pacer) lookUp(id entropy.AssignmentID) (paced, bool) {
 	return paced{}, false
 }
 
-// relay records a save directive, and reports whether to signal the job: the directive must be new, with no earlier
-// request pending.
+// relay records the control plane's request that a job save a checkpoint because another of its members is being
+// evacuated. It reports whether to signal the job: only once per evacuation, and not while an earlier request is
+// unanswered.
 func (p *pacer) relay(d entropy.SaveDirective) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,7 +149,8 @@ func (p *pacer) schedule(id entropy.AssignmentID) *entropy.SaveSchedule {
 	if j == nil || j.Follower {
 		return nil
 	}
-	// The failure of any member stops the job. The other hosts are assumed to be like this one.
+	// A multi-node job stops when any member fails, so divide the mean time between failures (MTBF) by the number of
+	// members. This assumes that the other hosts fail as often as this one.
 	cost, mtbf := j.Cost.Estimate(), p.state.History.MTBF()/time.Duration(max(j.Members, 1))
 	return &entropy.SaveSchedule{Interval: entropy.Duration(cmp.Or(j.Fixed, pace.Interval(cost, mtbf))), Fixed: j.Fixed > 0,
 		Cost: entropy.Duration(cost.Round(time.Millisecond)), Saves: j.Cost.Saves, MTBF: entropy.Duration(mtbf.Round(time.Minute)), NoHandler: j.retryAt > 0}

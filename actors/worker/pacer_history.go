@@ -36,7 +36,8 @@ func (s *pacerState) advance(now time.Duration) {
 }
 
 // resume continues from the previous agent's state. A reboot counts as a host failure. So does the death of both the
-// agent and its supervisor, which is the equivalent of a power cut for a container or a VM process.
+// agent and its supervisor, because that is what a power cut looks like if the worker runs in a container or a VM
+// process.
 func (p *pacer) resume(old pacerState, bootID string, now time.Duration, newSupervisor bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,8 +23,8 @@ func (p *pieceLimit) of(n int64) int64 {
 	return n
 }
 
-// shrinkPieces reports whether err is a proxy's rejection of a piece of size bytes, and a
-// smaller piece is worth trying.
+// shrinkPieces lowers the size limit for uploads if err shows that a proxy rejected a request of the given size in
+// bytes. It reports whether to retry with a smaller piece.
 func (n *Node) shrinkPieces(size int64, err error) bool {
 	if !errors.Is(err, entropy.ErrProxyLimit) {
 		return false

@@ -252,7 +252,8 @@ func (r *remote) renew(ctx context.Context, ids []entropy.AssignmentID, trust ti
 	return c.Renew(ctx, ids, trust)
 }
 
-// shorten lowers an assignment's trust deadline, and reports whether the supervisor confirmed it.
+// shorten moves the time until which an assignment's lease counts as valid to an earlier one. It reports whether the
+// supervisor confirmed the change.
 func (r *remote) shorten(ctx context.Context, id entropy.AssignmentID, trust time.Duration) bool {
 	c, err := r.connected(ctx)
 	return err == nil && c.Shorten(ctx, id, trust)

@@ -2,9 +2,9 @@ package worker
 
 import "github.com/entropy-fabric/entropy/internal/retry"
 
-// polls wakes the long polls for directives and tunnels. Both concern jobs, so an idle worker suspends them and keeps
-// only its claim open, which halves its connections. When the control plane has a directive or a tunnel for it, it
-// ends the claim early or, failing that, reports this in the next heartbeat reply.
+// polls wakes the worker's long polls for directives and for tunnels. Both concern jobs, so an idle worker suspends
+// them and keeps only its long poll for jobs (the claim) open, which halves its connections. To wake an idle worker,
+// the control plane answers the claim early. Failing that, the next heartbeat reply announces the directive or tunnel.
 type polls struct {
 	directives, tunnels chan struct{} // each is signaled when its poll is due
 }

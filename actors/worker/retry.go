@@ -12,8 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// uploadRetryLimit is how long an upload is retried if its error is not known to be transient and the control plane
-// answers other calls. The result is then reported with a note.
+// uploadRetryLimit is how long a failing upload is retried. The limit applies only while the error is not known to be
+// transient and the control plane answers other calls. After the limit, the result is reported with a note about the
+// missing part.
 const uploadRetryLimit = 30 * time.Minute
 
 // diskFullRetryLimit is the retry limit for a final checkpoint when the control plane's disk is full. It is short because

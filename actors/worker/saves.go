@@ -111,7 +111,8 @@ func (s *saves) prune(keep func(entropy.AssignmentID) bool) {
 	}
 }
 
-// due returns the assignments to poll now, which it marks busy, and those that are uploading or backing off.
+// due returns the assignments to poll for a new checkpoint now, and marks them as busy. The second result lists those
+// that were already uploading, or are waiting to retry.
 func (s *saves) due(now time.Time) (due, busy []*saving) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -120,12 +120,12 @@ type session struct {
 	recalls    recalls
 	unanswered *entropy.ClaimRequest // the claim that was abandoned without a reply, if any
 
-	unextended []entropy.AssignmentID // lease extensions given up, to report in the next heartbeat; used only by that goroutine
-	settingUp  bool                   // the last heartbeat listed a job in its setup; used only by that goroutine
+	unextended []entropy.AssignmentID // jobs whose lease extension was dropped, for the next heartbeat; heartbeat goroutine only
+	settingUp  bool                   // the last heartbeat listed a job in its setup; heartbeat goroutine only
 }
 
-// sessions runs one session after another, until the context life is canceled or the control plane refuses the first
-// registration. The node stops claiming jobs when ctx is canceled.
+// sessions runs one session after another, until `life` is canceled or the control plane refuses the first
+// registration. Canceling ctx only stops the node from claiming jobs.
 func (n *Node) sessions(ctx, life context.Context) error {
 	for first := true; life.Err() == nil; first = false {
 		reg, err := n.register(life, first)
@@ -331,9 +331,9 @@ func (s *session) heartbeats() {
 		if err != nil && s.ctx.Err() == nil {
 			s.n.logCallError("heartbeat failed", err)
 			s.endIfStale(err)
-			// A restored control plane does not know a worker that joined after the backup, and a
-			// registration presents the join token again. The first heartbeat is exempt, so that
-			// a worker that can register but not send heartbeats does not spin.
+			// A control plane that was restored from a backup does not know a worker that joined later. Registering
+			// again fixes that, because it presents the join token. Skip this on the first heartbeat, or a worker that
+			// may register but not send heartbeats would do so in a tight loop.
 			if seq > 1 && entropy.ErrorCode(err) == entropy.CodeUnauthorized {
 				s.end(errStale)
 			}
@@ -351,7 +351,8 @@ func (s *session) heartbeats() {
 	}
 }
 
-// beatMoments is the number of grid points per interval to which workers align their heartbeats.
+// beatMoments is the number of evenly spaced wall clock times, per heartbeat interval, at which workers may send a
+// heartbeat.
 const beatMoments = 10
 
 // untilBeat returns the time until the next heartbeat. Heartbeats are aligned to a wall clock grid, so that the
@@ -416,8 +417,8 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	return nil
 }
 
-// renew extends the trust deadlines of the assignments in a heartbeat, except those that must stop. Each lease lasts
-// for its TTL plus any extension, counted from the boot clock time in the argument since.
+// renew tells the executors that a heartbeat has renewed the leases of the held assignments, except those that must
+// stop. Each lease now lasts for its TTL plus any extension, counted from `since`, a boot clock time.
 func (s *session) renew(ctx context.Context, held []entropy.Held, reply *entropy.HeartbeatReply, since time.Duration) {
 	stop := make(map[entropy.AssignmentID]bool, len(reply.Directives.Stop))
 	for _, x := range reply.Directives.Stop {

@@ -22,7 +22,7 @@ type shipments struct {
 type shipment struct {
 	mu     sync.Mutex // held during an upload
 	stored int64
-	live   int64 // rate limiter: bytes uploaded past the log's head, reduced by livePiece every interval
+	live   int64 // rate limiter: bytes that count against livePiece, reduced by livePiece every interval
 }
 
 func newShipments() *shipments { return &shipments{logs: map[entropy.AssignmentID]*[2]shipment{}} }
@@ -69,8 +69,8 @@ func (s *shipments) prune(keep func(entropy.AssignmentID) bool) {
 }
 
 // livePiece limits a running job's log upload, in bytes per logInterval, so that endless output cannot overload the
-// control plane. It applies after the log's head and an initial burst of the log's size limit. Faster output is
-// uploaded late or dropped.
+// control plane. The beginning of the log, which is always kept, is exempt. After that, a burst as large as the log's
+// size limit is allowed. Faster output is uploaded late or dropped.
 const livePiece = 128 << 10
 
 // shipLog uploads the part of a log that the control plane lacks. A missing log counts as empty. After an agent

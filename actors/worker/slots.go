@@ -35,9 +35,9 @@ type holding struct {
 	ex      executor
 	acked   bool             // its ACK was, or may have been, committed, so heartbeats must include it
 	inTree  bool             // it is an actor or a descendant of one; see slots.free
-	simple  bool             // see func simple
+	simple  bool             // its slot can be reused as soon as it exits; see func simple
 	settled bool             // it has been passed to its executor
-	trust   time.Duration    // trust deadline from the latest lease renewal
+	trust   time.Duration    // boot clock time until which its lease counts as valid
 	startBy time.Duration    // a grant's start deadline, on the boot clock; otherwise 0
 	terms   supervisor.Terms // zero if unknown
 
@@ -70,7 +70,8 @@ func (s *slots) adopt(h entropy.Held, ex executor) {
 	s.held[h.AssignmentID] = &holding{job: h.JobID, gpus: h.GPUs, ex: ex, acked: true, settled: true}
 }
 
-// applyVerdicts fills in the lease TTL and actor status of adopted assignments from the control plane's verdicts.
+// applyVerdicts fills in the lease TTL and actor status of the assignments that an earlier agent started. The verdicts
+// come from the control plane's reply to the registration.
 func (s *slots) applyVerdicts(verdicts []entropy.HeldVerdict) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,9 +88,9 @@ func (s *slots) applyVerdicts(verdicts []entropy.HeldVerdict) {
 	}
 }
 
-// reserve takes slots for claimed assignments, skipping revoked and duplicate ones. Those in fresh can start now.
-// Those in busy need a slot or GPUs still held by an assignment that the control plane has given up on, but whose
-// processes have not exited yet.
+// reserve takes slots for claimed assignments, skipping revoked and duplicate ones. The first result lists those that
+// can start now. The second lists those that must wait for a slot or a GPU. That happens when the control plane has
+// given up on the previous holder, but its processes have not exited yet.
 func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,8 +281,8 @@ func (s *slots) byTTL(ids []entropy.AssignmentID, usual time.Duration, extra map
 	return groups
 }
 
-// renew extends the trust deadlines recorded for the given assignments. An assignment that has not started yet is later
-// started with its recorded deadline.
+// renew extends the time until which the assignments' leases count as valid. If an assignment has not started yet, its
+// executor receives the recorded time when it starts.
 func (s *slots) renew(ids []entropy.AssignmentID, trust time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -326,7 +327,8 @@ func (s *slots) has(id entropy.AssignmentID) bool {
 	return s.held[id] != nil
 }
 
-// used returns the number of occupied slots. Open grants count as occupying otherwise free slots.
+// used returns the number of occupied slots. Granted jobs that are not yet known to be running count too, up to the
+// number of free slots.
 func (s *slots) used() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

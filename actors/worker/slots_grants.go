@@ -13,9 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// grants is the part of [slots] that concerns grants. It is guarded by slots.mu. A grant is open
-// until it ends, is returned, or is reported to run. Only in the last case does it take a slot
-// here; before that, the scheduler and the executor's queue limit it.
+// grants is the part of [slots] that tracks grants, the jobs that may start without an ACK. It is guarded by slots.mu.
+// A grant is open until its job ends, is given back, or is reported as running by its executor. Only a job that is
+// reported as running enters slots.held. Until then, the scheduler and the executor's queue limit how many granted jobs
+// run.
 type grants struct {
 	open     map[entropy.AssignmentID]*holding
 	started  []entropy.Held                           // starts to report to the control plane
@@ -30,8 +31,8 @@ func newGrants() grants {
 		opened: make(chan struct{}, 1), due: make(chan struct{}, 1)}
 }
 
-// roomForGrants returns the number of slots that other jobs leave for grants, at least 1. The scheduler's count is
-// higher while attempts that it has abandoned are still stopping.
+// roomForGrants returns how many slots other jobs leave free for granted jobs, but at least 1. The scheduler may assume
+// more, because it does not count attempts that it has abandoned but that are still stopping.
 func (s *slots) roomForGrants() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,8 +45,9 @@ func (s *slots) roomForGrants() int {
 	return max(room, 1)
 }
 
-// crowded reports whether granted jobs leave no slot for an assignment once `more` further slots are taken.
-// This happens if they were reported as running after the claim was sent. The caller holds mu.
+// crowded reports whether an assignment must wait because granted jobs have filled the slots. This happens if they were
+// reported as running after the claim was sent. Pass 1 for `more` if the assignment is not in s.held yet, and 0 if it
+// is. The caller holds mu.
 func (s *slots) crowded(a *entropy.Assignment, more int) bool {
 	if inTree(a) || len(s.held)-s.inTrees+more <= s.total {
 		return false
@@ -101,8 +103,8 @@ func (g *grants) reportStart(id entropy.AssignmentID, ran time.Duration) {
 	retry.Wake(g.due)
 }
 
-// endGrants closes the open grants of the jobs that have exited. A completion implies the start, so the start is
-// reported separately only if uploads will delay the completion.
+// endGrants removes the jobs that have exited from the set of open grants. The control plane infers from a completion
+// that the job started, so the start is reported separately only if uploads will delay the completion.
 func (s *slots) endGrants(exits []spool.Exit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,8 +117,9 @@ func (s *slots) endGrants(exits []spool.Exit) {
 	}
 }
 
-// reconcileGrants resolves expired grants that an executor never reported, for example because the supervisor died. The
-// argument held is the executor's inventory, which was taken after the given boot clock time.
+// reconcileGrants handles granted jobs whose start deadline passed without a report from the executor, for example
+// because the supervisor died. Those that the executor is running get a slot, and those that it does not know are given
+// back. The held argument is the executor's list of assignments, requested at the boot clock time `at`.
 func (s *slots) reconcileGrants(ex executor, held []entropy.Held, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

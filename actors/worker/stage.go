@@ -106,9 +106,9 @@ func needsFiles(c *entropy.Completion) bool {
 	return c.Outcome == entropy.OutcomeSucceeded || c.Reason == entropy.ReasonMember || c.Reason == entropy.ReasonPreempt
 }
 
-// leaveOut amends a result to omit the lost files. A success becomes a permanent failure if a lost file was required
-// or exceeded a quota, because a rerun would fail too. If the host has rebooted, the job counts as interrupted
-// instead, because artifacts are not synced with the exit.
+// leaveOut amends a result to omit the files that could not be uploaded. A success becomes a permanent failure if such
+// a file was required or exceeded a quota, because a rerun would fail too. If a file changed or vanished and the host
+// has rebooted, the job counts as interrupted instead: the exit record can reach the disk before the artifacts do.
 func (s *session) leaveOut(r *result, lost map[int]error) error {
 	x := r.exit
 	x.Files = nil

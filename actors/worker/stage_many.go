@@ -70,8 +70,8 @@ func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []str
 	return nil, s.ctx.Err()
 }
 
-// pack builds an archive from the artifact indexes in small, taking as many from the front as fit in one request. It
-// returns the indexes of the artifacts that it packed, and of those that it could not read.
+// pack builds an archive of the artifacts whose indexes are listed in `small`, taking as many from the front as fit in
+// one request. It returns the indexes of the artifacts that it packed, and of those that it could not read.
 func pack(r *result, small []int) (archive []byte, packed, left []int) {
 	var buf bytes.Buffer
 	size := int64(0)

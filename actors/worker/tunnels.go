@@ -69,8 +69,8 @@ func (s *session) tunnels() {
 	}
 }
 
-// abandoned returns the jobs whose clients have been disconnected for too long. since is the time from which the
-// control plane has been continuously reachable.
+// abandoned returns the interactive jobs whose clients have been disconnected for at least clientGrace. The since
+// argument is the time from which the control plane has been continuously reachable.
 func (s *session) abandoned(ctx context.Context, since time.Time) []entropy.Held {
 	if time.Since(since) < clientGrace {
 		return nil

@@ -25,7 +25,8 @@ func (s *slots) suspend(a entropy.Assignment) {
 	}
 }
 
-// resume clears the suspension of the assignments listed in held, and returns those that were suspended.
+// resume returns those of the listed assignments whose ACK is unanswered, and clears that mark so that the caller can
+// repeat the ACK.
 func (s *slots) resume(held []entropy.Held) (as []entropy.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,9 +60,10 @@ func undecided(e *entropy.Error) bool {
 // acceptingDir is the subdirectory of the data directory that holds the files of [accepting].
 const acceptingDir = "accepting"
 
-// accepting keeps a file for each --no-retry command, from before its ACK until the supervisor has it. If the agent is
-// killed meanwhile, the next agent starts the job. The files are not synced, and are ignored after a reboot, because
-// the spool may then have lost the record that the job started.
+// accepting keeps a file for each --no-retry job that runs a command, from before its ACK until the supervisor has
+// received it. If the agent is killed in between, the next agent finds the file and starts the job. The files are not
+// synced. They are ignored after a reboot, because the spool may have lost the record that the job started, and the job
+// must not run twice.
 type accepting struct {
 	dir   string
 	place string // the boot, spool and directory in which the files are valid

@@ -32,9 +32,9 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	return false
 }
 
-// gainFeatures replaces a supervisor of an earlier release once the worker is idle, and
-// reports whether it did. Until then that supervisor gets all jobs that its labels allow. It is
-// called between two claims, so no assignment is about to start.
+// gainFeatures replaces a supervisor of an earlier release once the worker is idle, and reports whether it did. Until
+// then, the old supervisor keeps getting the jobs that it supports, as advertised by the worker's labels. The function
+// is called between two claims, so no assignment is about to start.
 func (s *session) gainFeatures(ctx context.Context) bool {
 	r := s.n.exec
 	if s.n.slots.used() > 0 || s.n.supervisorHello().Locks {

@@ -107,8 +107,9 @@ func (n *Node) stop(stops []entropy.StopDirective) {
 	}
 }
 
-// unwanted reports whether a stop for this reason also discards a finished job's result. A preemption or a deadline
-// does not, because the job finished in time. Nor does a cancel discard a saved shipped directory.
+// unwanted reports whether a stop request with this reason discards the result of a job that has already finished. A
+// preemption or a deadline does not, because the job finished in time. A cancel does, unless the result contains a
+// batch job's saved copy of the submitter's directory.
 func unwanted(reason entropy.Reason, x *spool.Exit) bool {
 	return reason == entropy.ReasonCancel && !shipped.Saved(&x.Completion) || reason == entropy.ReasonSuperseded
 }
@@ -132,7 +133,8 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 	return fresh
 }
 
-// amendWithdrawn amends a withdrawn result to a stopped one without files, which Node.pump then delivers.
+// amendWithdrawn rewrites the result of an attempt that was canceled or superseded during delivery. The new result says
+// that the attempt was stopped, and has no files. Node.pump then delivers it.
 func (n *Node) amendWithdrawn(r *result) {
 	x := r.exit
 	x.Files, x.Checkpoint = nil, false

@@ -68,7 +68,7 @@ func read(file string) (*Policy, error) {
 	if err := d.Read(docs[0], p, ""); err != nil {
 		return nil, err
 	}
-	if p.Users == nil && yamlfile.Find(docs[0], "users") != docs[0] { // the last name was removed from the list
+	if p.Users == nil && yamlfile.Find(docs[0], "users") != docs[0] { // the key is present but lists nobody, which allows no user
 		p.Users = []string{}
 	}
 	return p, p.validate(file)

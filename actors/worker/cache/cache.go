@@ -31,7 +31,7 @@ const (
 	treePrefix    = "tree-"
 	partSuffix    = ".part"    // a partial download that can be resumed
 	flushedSuffix = ".flushed" // an empty marker file: the entry is synced to disk
-	bootFile      = "boot"     // holds the ID of the boot in which unmarked entries were created
+	bootFile      = "boot"     // holds the ID of the boot that created the entries that have no such marker
 )
 
 // partKept is the maximum age of a partial download that is kept across a restart.
@@ -60,7 +60,7 @@ type Cache struct {
 	size    int64
 	entries map[string]*entry // by name
 	packs   map[string]string // maps a pack's hash to the newest tree that contains the pack's files
-	// parts holds the idle partial downloads, by name. They are not counted in size.
+	// parts holds the partial downloads that are not in progress, by name. The size field does not include them.
 	parts map[string]workspace.Cached
 }
 
@@ -264,8 +264,8 @@ func (c *Cache) Trim() {
 	}
 }
 
-// evict removes files until the cache is within its limit or the next victim is a directory. It renames that
-// directory, and returns the new name for the caller to remove.
+// evict removes least recently used files until the cache is within its limit, and then returns "". If it reaches a
+// directory first, it only renames it and returns the new name, so that the caller can delete it without holding mu.
 func (c *Cache) evict() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,8 @@ const (
 	maxCheckedFiles = 10_000
 )
 
-// dropIfDamaged checks an entry if that is due, and evicts it if it is damaged. It fails if other jobs still use such an entry.
+// dropIfDamaged verifies an entry's hashes, at most once per checkInterval, and evicts the entry if it is damaged. It
+// returns an error if other jobs still use the damaged entry.
 func (c *Cache) dropIfDamaged(name string) error {
 	c.mu.Lock()
 	e := c.entries[name]

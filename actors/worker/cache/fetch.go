@@ -47,7 +47,7 @@ func (c *Cache) fetch(ctx context.Context, hash string, size int64, from RangeSo
 	}
 	defer f.Close()
 	resumed, err := download(ctx, f, hash, size, from)
-	if resumed && entropy.ErrorCode(err) == entropy.CodeInvalid { // a power cut may have damaged the part
+	if resumed && entropy.ErrorCode(err) == entropy.CodeInvalid { // a power cut may have damaged the partial file
 		if err = f.Truncate(0); err == nil {
 			_, err = download(ctx, f, hash, size, from)
 		}

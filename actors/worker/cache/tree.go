@@ -21,10 +21,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// A cached tree is a directory that no job can write to. Trees share their unchanged files by hard
-// links, so a new version of a project costs the download of the changed packs only.
+// A cached tree is a directory that no job can write to. Its small files are downloaded in bundles called packs. Trees
+// share unchanged files through hard links, so a new version of a project downloads only the packs that changed.
 
-// summaryFile in a tree's directory has its size, and then the hashes of its packs, one per line.
+// summaryFile is a file in each cached tree's directory. It lists the tree's size and then the hashes of its packs, one
+// per line.
 const summaryFile = "summary"
 
 const (
@@ -169,7 +170,8 @@ func (u *unpacking) write(ctx context.Context, m *tree.Manifest) (packs []string
 	return append(packs, u.copied...), err
 }
 
-// cachedMode returns the mode of a file in the cache: a job may write to its copy.
+// cachedMode returns the mode of a file in the cache. It adds read and write permission for the owner, so that a job
+// can modify its own copy.
 func cachedMode(e *tree.Entry) uint32 { return e.Mode | 0o600 }
 
 // writePack links the files of a pack from another tree, or downloads them.
@@ -218,8 +220,8 @@ func setTime(name string, e *tree.Entry) error {
 	return os.Chtimes(name, time.Time{}, time.Unix(0, e.Modified))
 }
 
-// donor returns the packed files of a cached tree that has a pack, or nil. The tree may be evicted
-// meanwhile; linking to its files then fails.
+// donor finds a cached tree that already contains the files of the given pack. It returns the paths of that tree's
+// files, or nil if there is no such tree. The tree may be evicted meanwhile; linking to its files then fails.
 func (u *unpacking) donor(pack string) map[packed]string {
 	u.c.mu.Lock()
 	name := u.c.packs[pack]

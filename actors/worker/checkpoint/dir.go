@@ -66,7 +66,7 @@ type settings struct {
 	Shards  int   `json:"shards,omitempty"` // number of members that each save a shard; 0 if the checkpoint is not sharded
 }
 
-// base is the checkpoint that the next one builds on.
+// base describes the previous checkpoint, whose chunks the next upload can reuse.
 type base struct {
 	Seq      uint64                      `json:"seq"` // sequence number of this assignment's last commit, or 0
 	Manifest *entropy.CheckpointManifest `json:"manifest,omitempty"`

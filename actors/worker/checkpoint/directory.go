@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// copyDir is the staging directory for the files of a shipped directory.
+// copyDir is where a batch job's changed working files are collected before they are added to a checkpoint.
 const copyDir = "saving/directory"
 
 // addDirectory adds the files that a batch job changed in its shipped directory (its copy of the submitter's directory)

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A rename can reach the disk before the data does, so after a power cut an entry of ready/
-// may be truncated. An entry is therefore synced before it is taken, and only a taken entry
-// is trusted after a reboot.
+// A rename can reach the disk before the data does, so after a power cut an entry of ready/ may be truncated. The
+// worker therefore syncs an entry before moving it to its private directory (entryDir), and after a reboot trusts only
+// an entry in that directory.
 
 // Seal syncs the newest checkpoint of an exited job to disk, so that it survives a power cut.
 func (d Dir) Seal() error {

@@ -23,7 +23,7 @@ type plan struct {
 	send   [][]segment // the new packs
 	upload int64       // total size of the new packs, in bytes
 	kept   []entropy.CheckpointPart
-	where  map[[sha256.Size]byte]entropy.Chunk // Chunk.Pack indexes kept followed by send
+	where  map[[sha256.Size]byte]entropy.Chunk // Chunk.Pack is an index into the concatenation of p.kept and p.send
 }
 
 // newPlan compares a checkpoint's chunk hashes with those of the previous checkpoint, which may be nil.
@@ -57,8 +57,8 @@ func newPlan(s *scanned, before *entropy.CheckpointManifest) *plan {
 	return p
 }
 
-// reuse references the chunks of the previous checkpoint. It skips packs that would be less than half live:
-// their chunks are uploaded again, so that those packs can be deleted.
+// reuse makes the plan refer to chunks that the previous checkpoint has already stored. If less than half of an old
+// pack is still needed, its chunks are uploaded again instead, so that the pack can be deleted.
 func (p *plan) reuse(before *entropy.CheckpointManifest) {
 	old := make(map[[sha256.Size]byte]entropy.Chunk)
 	for i := range before.Files {

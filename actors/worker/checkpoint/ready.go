@@ -107,8 +107,9 @@ func (d Dir) taken() string {
 	return list[0].Name()
 }
 
-// quietPeriod is how long a directory must be unmodified before it is taken, in case the job is copying it into ready/
-// instead of renaming it. A single file needs no delay, because the kernel reports whether it is open for writing.
+// quietPeriod is how long a directory in ready/ must stay unmodified before the worker saves it, in case the job is
+// copying it there instead of renaming it. A single file needs no delay, because the kernel reports whether it is open
+// for writing.
 const quietPeriod = 500 * time.Millisecond
 
 // settled reports whether the job appears to have finished writing an entry.

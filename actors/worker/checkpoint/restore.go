@@ -24,10 +24,10 @@ import (
 // errDamaged marks a checkpoint that no worker will ever be able to restore.
 var errDamaged = errors.New("damaged")
 
-// Restore downloads the first intact one of the given checkpoints into restored/, before the job starts. If none is
-// intact, the attempt starts without one. The note describes the outcome for users, and is empty if there was nothing
-// to restore. An error, such as CodeDiskFull or one from the control plane, means that a retry or another worker may
-// succeed.
+// Restore downloads a checkpoint into restored/ before the job starts. It tries the given checkpoints in order and uses
+// the first that is intact. If none is, the attempt starts without one. The note describes the outcome for users, and
+// is empty if there was nothing to restore. An error, such as CodeDiskFull or one from the control plane, means that a
+// retry or another worker may succeed.
 func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService, from []entropy.Checkpoint) (note string, err error) {
 	d := conf.Dir
 	defer func() { _ = d.remove(stagingDir) }() // the next restore removes any leftovers

@@ -48,7 +48,7 @@ type Saver struct {
 	waiting      string // the entry that the job is still writing
 	waitingSince time.Time
 	complained   bool   // the delay caused by that entry has been reported
-	delayed      string // the entry whose wait for disk space was reported
+	delayed      string // the entry that has already been reported as waiting for disk space
 
 	settings   settings
 	step       uint64              // step number of the shard being saved
@@ -98,7 +98,7 @@ func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, fina
 		return Nothing, err
 	}
 	var partial error
-	if !final { // after the job's exit, a shipped directory is saved with the artifacts instead
+	if !final { // after a batch job exits, its working files are saved with the artifacts instead
 		partial = s.conf.Dir.addDirectory(name, s.settings.MaxSize)
 	}
 	if err = s.save(ctx, remote, name); err == nil && partial != nil {
@@ -274,8 +274,8 @@ func (s *Saver) put(ctx context.Context, remote entropy.CheckpointService, part 
 		AssignmentID: s.conf.AssignmentID, CheckpointPart: part}, bytes.NewReader(b))
 }
 
-// commit makes the checkpoint the job's newest, and the base of the next. It skips sequence numbers used by
-// earlier commits whose replies were lost.
+// commit makes the checkpoint the job's newest, and lets the next checkpoint reuse its chunks. If its sequence number
+// is already taken, by an earlier commit whose reply was lost, it tries the next number.
 func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService,
 	m *entropy.CheckpointManifest, part entropy.CheckpointPart, sent int64) (missing []string, err error) {
 	if s.settings.Shards > 0 {

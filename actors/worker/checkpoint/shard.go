@@ -11,11 +11,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// This file saves one member's shard of a multi-node job's checkpoint. A checkpoint needs the same step from every
-// member, so a member cannot simply upload its newest. Each member reports its newest step, those that are behind
-// advance to the highest reported step, and then all upload.
+// This file saves one member's part (shard) of a multi-node job's checkpoint. Each shard is named after a step number,
+// and a checkpoint needs the same step from every member, so a member cannot simply upload its newest shard. Instead,
+// each member reports its newest step to the control plane. Members that are behind advance to the highest reported
+// step, and then all of them upload.
 
-// shardGrace is how long a superseded shard stays in ready/, because the other members may still agree on its step.
+// shardGrace is the minimum time that a shard stays in ready/ even though a newer one exists. The members may still
+// agree to save the older step.
 const shardGrace = 5 * time.Second
 
 var stepNumber = regexp.MustCompile(`[0-9]+`)
@@ -73,8 +75,8 @@ func (s *Saver) commitShard(ctx context.Context, remote entropy.CheckpointServic
 	return reply.Missing, err
 }
 
-// overtake switches to a later shard when another member is ahead: the one for the wanted step, or the newest
-// if the job has already passed that step.
+// overtake replaces the shard that awaits upload with a later one, because another member has reached the wanted step.
+// It takes this member's shard for that step or, if there is none, its newest shard beyond that step.
 func (s *Saver) overtake(wanted uint64) error {
 	d := s.conf.Dir
 	names, err := d.readyEntries()

@@ -63,9 +63,9 @@ func (c *Client) State(ctx context.Context, name string) (*State, error) {
 	return nil, nil
 }
 
-// NotRun reports whether an ordinary-looking exit code comes from the runtime rather than from the command.
-// nerdctl exits with 1 where podman and docker use 125 to 127. It does not always record a start time, so NotRun
-// checks whether the container is missing or still in the "created" state.
+// NotRun reports whether exit code 1 means that the runtime failed to run the command, rather than that the command
+// failed. Only nerdctl exits with 1 in that case; podman and docker use 125 to 127. Because nerdctl does not always
+// record a start time, NotRun checks whether the container is missing or still in the "created" state.
 func (c *Client) NotRun(ctx context.Context, name string, code int) bool {
 	if c.Runtime.Kind != Nerdctl || code != 1 {
 		return false

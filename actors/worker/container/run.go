@@ -93,9 +93,10 @@ func (r *Runtime) Run(c *Run, worker []string) (argv, environ []string) {
 	return append(append(argv, c.Image), c.Command...), environ
 }
 
-// Created reports whether an exited client may have left a running container. Docker's client writes IDFile before
-// it starts the container, so without that file there is no need to ask the daemon, which may be down. The other
-// clients start their containers themselves, so for them it always reports true.
+// Created reports whether the runtime's command-line client, which has exited, may have left a container running.
+// Docker's client writes IDFile before it starts the container. So if that file is missing or empty, there is no need
+// to ask the daemon, which may be down. The other clients start their containers themselves, so for them it always
+// reports true.
 func (r *Runtime) Created(c *Run) bool {
 	if r.Kind != Docker {
 		return true

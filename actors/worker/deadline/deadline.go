@@ -20,8 +20,9 @@ const killLead = 200 * time.Millisecond
 // scheduling delays: 1 s + 1 %.
 func Margin(ttl time.Duration) time.Duration { return time.Second + ttl/100 }
 
-// Trust returns the boot clock time until which a lease requested at sent can be relied on. This is never later than
-// its expiry at the control plane, which counts from the request's arrival.
+// Trust returns the boot clock time until which a lease can be relied on, given the time at which the request for it
+// was sent. The result is never later than the lease's expiry at the control plane, which counts from the request's
+// arrival.
 func Trust(sent, ttl time.Duration) time.Duration { return sent + ttl - Margin(ttl) }
 
 // Action is a step in stopping a run.
@@ -53,8 +54,8 @@ func (l *Limits) grace() time.Duration {
 	return DefaultGrace
 }
 
-// Next returns the next action, when it is due and for which reason.
-// Invariant: with Contract, Kill is due before Trust.
+// Next returns the time of the next action, the action, and its reason. Invariant: if l.Contract is set, Kill is due
+// before l.Trust.
 func (l *Limits) Next() (time.Duration, Action, entropy.Reason) {
 	switch {
 	case l.killed:
@@ -99,8 +100,9 @@ func (l *Limits) Stop(now time.Duration, reason entropy.Reason) bool {
 	return true
 }
 
-// Renew extends the trust deadline and never shortens it. With Contract, an expired deadline stays expired,
-// because the lease may have ended while the machine was suspended.
+// Renew extends l.Trust, the time until which the lease can be relied on, and never shortens it. If l.Contract is set
+// and that time has already passed, Renew does nothing, because the lease may have ended while the machine was
+// suspended.
 func (l *Limits) Renew(now, trust time.Duration) {
 	if trust > l.Trust && !(l.Contract && now >= l.Trust) {
 		l.Trust = trust

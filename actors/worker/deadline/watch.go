@@ -75,7 +75,7 @@ func (w *Watch) Remove(id entropy.AssignmentID) {
 	delete(w.runs, id)
 }
 
-// Renew extends a run's trust deadline; see [Limits.Renew].
+// Renew extends the time until which a run's lease can be relied on; see [Limits.Renew].
 func (w *Watch) Renew(id entropy.AssignmentID, trust time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -84,7 +84,8 @@ func (w *Watch) Renew(id entropy.AssignmentID, trust time.Duration) {
 	}
 }
 
-// Shorten lowers a run's trust deadline to at most trust. It reports false for an unknown run.
+// Shorten makes a run's lease count as valid until the given boot clock time at the latest. It reports false for an
+// unknown run.
 func (w *Watch) Shorten(id entropy.AssignmentID, trust time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

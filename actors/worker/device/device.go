@@ -87,7 +87,7 @@ func (f *Finder) Find(ctx context.Context) (*Inventory, error) {
 	return v, nil
 }
 
-// keepVanished adds, as lost, the GPUs that were reachable earlier and are no longer listed.
+// keepVanished adds the GPUs that worked earlier but are no longer listed to the inventory, and marks them as lost.
 func (f *Finder) keepVanished(v *Inventory) {
 	for _, d := range v.devices {
 		if !d.Lost && d.Parent == "" && !slices.ContainsFunc(f.worked, d.sameCard) {

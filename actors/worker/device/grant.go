@@ -39,9 +39,9 @@ func (g *Grant) Sets(name string) bool {
 	return name == VariableUUIDs || slices.ContainsFunc(g.Environ, func(v string) bool { return strings.HasPrefix(v, name+"=") })
 }
 
-// Grant returns the settings for a job with the given GPU shares. If show is set, a job without shares sees all of
-// the worker's GPUs. runtime is the kind of container runtime to generate flags for. It is "" if the job has no
-// container, or if the operator's arguments already expose GPUs.
+// Grant returns the settings for a job with the given GPU shares. If `show` is true, a job without shares sees all of
+// the worker's GPUs. The runtime argument is the kind of container runtime to generate flags for. It is "" if the job
+// has no container, or if the operator's arguments already expose GPUs.
 func (v *Inventory) Grant(shares []entropy.GPUShare, show bool, runtime string) (g Grant) {
 	mine := v.owned(shares)
 	if len(mine) < len(shares) { // the GPUs were configured but not detected, or have disappeared
@@ -119,9 +119,10 @@ func (v *Inventory) owned(shares []entropy.GPUShare) (mine []*Device) {
 	return mine
 }
 
-// names returns the identifiers for one vendor's visible-devices variable. It prefers indexes, because some programs
-// crash on UUIDs. It uses UUIDs for MIG instances, which have no index, and when a lost GPU makes the numbering
-// uncertain. If alone is set, as in a container that sees only these devices, they are numbered from 0.
+// names returns the device identifiers to put in a variable such as CUDA_VISIBLE_DEVICES. It prefers indexes, because
+// some programs crash on UUIDs. It uses UUIDs for MIG instances, which have no index, and when a lost GPU makes the
+// numbering uncertain. Set `alone` if the job sees only these devices, as in a container; they are then numbered from
+// 0.
 func (v *Inventory) names(given []*Device, alone bool) []string {
 	names := make([]string, len(given))
 	lost := slices.ContainsFunc(v.all(), func(d *Device) bool { return d.Vendor == NVIDIA && d.Lost && d.Profile == "" })

@@ -9,9 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Groups returns the groups that an unprivileged job needs to open the device files of its GPUs, usually "video"
-// and "render". show is as for [Inventory.Grant]. A vendor's device files usually share one group, so membership
-// gives access to all of them.
+// Groups returns the groups that an unprivileged job needs to open the device files of its GPUs, usually "video" and
+// "render". If `show` is true, a job without GPU shares gets the groups of all GPUs. A vendor's device files usually
+// share one group, so membership gives access to all of them.
 func (v *Inventory) Groups(shares []entropy.GPUShare, show bool) (groups []int) {
 	given := v.owned(shares)
 	if len(shares) == 0 && show {

@@ -62,7 +62,8 @@ func parseReading(percent, memory string, unit int64) (s entropy.GPUSample) {
 	return s
 }
 
-// Occupy sets the Occupied field of each device that no job holds, based on the device's load.
+// Occupy records how much GPU memory other programs use. For each device that no job holds, it sets Occupied to the
+// percentage of memory in use, rounded down to a multiple of 25.
 func (v *Inventory) Occupy(loads []entropy.GPULoad, held func(entropy.Device) bool) {
 	for i := range v.devices {
 		d := &v.devices[i].Device

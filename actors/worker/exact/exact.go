@@ -99,8 +99,9 @@ func (r *Run) ForkExec(path string, argv []string, attr *syscall.ProcAttr) (int,
 	return syscall.ForkExec(path, argv, &here)
 }
 
-// dupAbove duplicates f to a descriptor that a child with the given files still has when it calls exec.
-// syscall.ForkExec overwrites the first len(files) descriptors, and up to len(files)+1 after the highest of files.
+// dupAbove duplicates f to a descriptor number that is high enough to survive in the child until exec. While it sets up
+// the child's files, syscall.ForkExec overwrites the first len(files) descriptors. It may also overwrite up to
+// len(files)+1 descriptors above the highest one in files.
 func dupAbove(f *os.File, files []uintptr) (*os.File, error) {
 	highest := len(files)
 	for _, fd := range files {

@@ -31,8 +31,8 @@ type Guards struct {
 	Now string `json:"now,omitempty"`
 }
 
-// Open returns the settings of an existing worker directory. If it has none and has never run a job, Open saves the
-// argument fresh as the directory's permanent defaults.
+// Open returns the settings of an existing worker directory. If the directory has none and has never run a job, Open
+// saves the given settings as its permanent defaults and returns them.
 func Open(dir string, fresh Guards) (Guards, error) {
 	g, err := Read(dir)
 	if !errors.Is(err, fs.ErrNotExist) {

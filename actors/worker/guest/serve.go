@@ -27,8 +27,8 @@ const handshakeTimeout = 10 * time.Second
 // maxHandshakes limits the number of concurrent unauthenticated connections.
 const maxHandshakes = 64
 
-// serve runs commands from member 0 until it receives SIGTERM. It then waits for running commands, which the worker
-// signals too and gives the job's grace period.
+// serve runs commands from member 0 until it receives SIGTERM, and then waits for the running commands to exit. It need
+// not stop them: the worker sends them SIGTERM too, and kills them after the job's grace period.
 func (p *Pass) serve() error {
 	if p.Rank == 0 {
 		return errors.New("member 0 runs the job's command itself")

@@ -97,8 +97,9 @@ func (p *Pass) Answers(rank int, started bool) bool {
 
 var errConnection = errors.New("lost the connection")
 
-// run runs a command on the member with the given rank. Unless the command is auxiliary, it is recorded in the ledger,
-// so that the supervisor can tell whether the loss of that member affected it.
+// run runs a command on the member with the given rank. Unless c.Auxiliary is set, it records the command in p.ledger,
+// a directory that the supervisor reads. If that member is lost, the supervisor can then tell whether the command was
+// affected.
 func (p *Pass) run(rank int, c Command) (code int, err error) {
 	settle := func() {}
 	if !c.Auxiliary {

@@ -44,7 +44,7 @@ type Pool struct {
 	next        int
 	known       int // taken is valid for IDs in [next, known)
 	taken, lent map[int]bool
-	ahead       chan map[int]bool // delivers the prefetched batch that starts at known; may be nil
+	ahead       chan map[int]bool // delivers the prefetched batch of IDs that starts at p.known; may be nil
 }
 
 // Range returns the first and last UID available for jobs. This is systemd's dynamic range or, in a container that

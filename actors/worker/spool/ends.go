@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// Ends returns the assignments whose exits have a sequence number above the argument after, and the last such number. It blocks
-// until there is one, but does not wait for an fsync. Callers may reuse the slots, but must not report the exits yet.
+// Ends returns the assignments whose exits have a sequence number greater than `after`, and the last such number. It
+// blocks until there is one, but does not wait for an fsync. Callers may therefore give these jobs' slots to new jobs,
+// but must not report the exits to the control plane yet.
 func (s *Spool) Ends(ctx context.Context, after uint64) (ids []entropy.AssignmentID, last uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,9 +35,9 @@ func (s *Spool) Ends(ctx context.Context, after uint64) (ids []entropy.Assignmen
 	}
 }
 
-// Gather blocks until there is an exit beyond the given sequence number. If there are fewer exits than requested, it
-// then waits for delay, so that more can accumulate. The following [Spool.Exits] makes them durable with one flush, and
-// returns any error. Without a delay, Gather returns at once.
+// Gather lets exits accumulate, so that the next call to [Spool.Exits] makes them durable with one flush. It blocks
+// until there is an exit with a sequence number greater than `after`. If there are fewer than `enough` of them, it then
+// sleeps for the given delay. With no delay, it returns at once. Any error is left for Exits to return.
 func (s *Spool) Gather(ctx context.Context, after uint64, enough int, delay time.Duration) {
 	if delay <= 0 {
 		return

@@ -25,8 +25,9 @@ type Start struct {
 	Cgroup       string               `json:"cgroup,omitempty"` // directory of its control group, if it has one
 	GPUs         []entropy.GPUShare   `json:"gpus,omitempty"`   // the GPUs that it holds while it runs
 	At           time.Time            `json:"at"`
-	// Salvage allows its checkpoint to be uploaded and its end to be reported after a reboot. It must be false for a job
-	// that may never run twice at once, because the new boot may be a clone of a machine that is still running.
+	// Salvage lets the worker upload the job's checkpoint and report its end after a reboot. It must be false for a job
+	// that must never run twice at once: what looks like a reboot may be a clone of a machine on which the job is still
+	// running.
 	Salvage bool `json:"salvage,omitempty"`
 }
 

@@ -285,8 +285,8 @@ func compareSeq(e *entry, seq uint64) int {
 	return 0
 }
 
-// Exits returns up to limit durable exits whose completion number exceeds the argument after, in order. It blocks until
-// there is one, or ctx ends, or the spool fails.
+// Exits returns the durable exits with a completion number greater than `after`, in order, up to the given limit. It
+// blocks until there is one, or ctx ends, or the spool fails.
 func (s *Spool) Exits(ctx context.Context, after uint64, limit int) ([]Exit, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

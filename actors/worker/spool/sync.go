@@ -82,9 +82,8 @@ func (s *Spool) syncer() {
 	}
 }
 
-// compactIfWasteful rewrites the file when most of it is about decided
-// assignments. It runs in the syncer, so no fsync of the old file is under way.
-// The caller holds mu.
+// compactIfWasteful rewrites the file when most of it describes assignments that Decide has already removed. It runs in
+// the syncer goroutine, so no fsync of the old file is under way. The caller holds mu.
 func (s *Spool) compactIfWasteful() {
 	if s.failed != nil || s.size < s.conf.CompactAt || s.size < 2*s.live {
 		return

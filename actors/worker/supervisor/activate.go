@@ -18,8 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
-// activate does what "conda activate" does: it sets the environment's variables, and then runs its scripts. These run in
-// each job, because they may use its directories and variables.
+// activate does what "conda activate" does: it sets the environment's variables, and then runs its activation scripts.
+// The scripts run again for each job, because they may use the job's directories and variables.
 func (r *run) activate(c *entropy.Completion, log *workspace.Log) error {
 	dir := r.plan.Setup.Environment.Dir()
 	var scripts []string

@@ -25,8 +25,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 )
 
-// batch is the state of a run whose job has [entropy.Batch]. The agent has set the spec's Cwd if the
-// run is in the submitter's directory; otherwise it is in a copy.
+// batch holds the extra state of a run whose job was submitted as a Slurm-style batch job ([entropy.Batch]). If the
+// agent has set the spec's Cwd, the job runs in the submitter's directory. Otherwise it runs in a private copy of that
+// directory.
 type batch struct {
 	job       step.Job
 	variables map[string]string // the SLURM_ variables
@@ -55,7 +56,8 @@ func (b *batch) orphaned() bool {
 	return b.enclosing != "" && errors.Is(unix.Access(b.enclosing, unix.F_OK), fs.ErrNotExist)
 }
 
-// failOrphan marks an orphaned run as failed. A retry would not help, because the directory no longer exists.
+// failOrphan fails a run whose working directory was deleted along with another job's workspace. The failure is
+// permanent, because a retry would not find the directory either.
 func failOrphan(c *entropy.Completion) {
 	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, errOrphaned.Error(), true
 }
@@ -280,8 +282,9 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 	return nil
 }
 
-// watchBatch follows the output files, sends the signal of --signal, and stops a job that is
-// orphaned, has lost the connection to a node, or asks to be requeued.
+// watchBatch runs alongside a batch job. It copies new data from the output files to the logs, and sends the signal
+// requested with --signal. It stops the job if the job asks to be requeued, loses the connection to a node, or runs in
+// another job's workspace that has been deleted.
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0

@@ -109,7 +109,8 @@ func (r *run) newCopy() (*batchCopy, error) {
 	return &batchCopy{Copy: shipped.Copy{Names: []string{r.workdir(), real, cmp.Or(r.shared, real)}, Given: given}}, err
 }
 
-// applyStart restores the files from the inputs, or from the restored checkpoint if that is newer.
+// applyStart fills the job's working directory with the files that earlier jobs or attempts saved. It takes them from
+// the job's inputs, or from the restored checkpoint if that is newer.
 func (r *run) applyStart(start *shipped.Start, origin string) (err error) {
 	a, from, what := &r.item.Assignment, "", "starts again from the files that it was submitted with"
 	inputs := shipped.Dependencies(&a.Spec)
@@ -145,8 +146,8 @@ func (r *run) applyStart(start *shipped.Start, origin string) (err error) {
 	return cmp.Or(err, os.RemoveAll(snapshot))
 }
 
-// inherited returns the files that the directory copy started with, on nodes other than the first. Those nodes need not
-// save them, because the first node does.
+// inherited returns the files that this node's working directory received from earlier jobs or attempts. This node need
+// not save them, because the job's first node does. On the first node, it returns nil.
 func (r *run) inherited() (files []entropy.Input) {
 	if r.copy == nil || !r.item.Assignment.Guest() {
 		return nil
@@ -159,7 +160,9 @@ func (r *run) inherited() (files []entropy.Input) {
 	return files
 }
 
-// failIfContinuing fails a run if later jobs or attempts would treat its files as complete. Otherwise it adds a note.
+// failIfContinuing handles a run whose files could not all be saved. It fails the run, because later jobs or attempts
+// would otherwise continue with incomplete files. If the run has already failed, or was canceled or superseded, it only
+// adds a note.
 func failIfContinuing(c *entropy.Completion, why string) {
 	if c.Outcome == entropy.OutcomeFailed || c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonSuperseded {
 		c.Notes = append(c.Notes, cut(why))

@@ -16,8 +16,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/procgroup"
 )
 
-// lockDirectory waits until no other attempt of a batch job runs in its shared directory, and later suspends the run
-// if it may have been replaced. The wait does not count toward the run timeout. Call unlock even after an error.
+// lockDirectory waits until no other attempt of a batch job runs in its shared directory, and takes the directory's
+// lock. That wait does not count toward the run timeout. While it holds the lock, it suspends the run whenever another
+// attempt may have replaced it. Call unlock even after an error.
 func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func(), err error) {
 	a := &r.item.Assignment
 	lock := dirlock.For(a, r.item.Worker, r.item.As)
@@ -77,7 +78,8 @@ func (s *stopwatch) total() time.Duration {
 	return s.sum
 }
 
-// pauseTimeout stops the clock of the run timeout and of --signal, until resume is called.
+// pauseTimeout pauses the countdowns to the run timeout and to the signal requested with --signal, until the returned
+// function is called.
 func (r *run) pauseTimeout() (resume func()) {
 	a := &r.item.Assignment
 	r.pauses.start()
@@ -89,14 +91,15 @@ func (r *run) pauseTimeout() (resume func()) {
 	}
 }
 
-// leaseInDoubt reports whether a renewal of the run's lease is overdue, so that it may soon be replaced.
+// leaseInDoubt reports whether the renewal of the run's lease is overdue, so that the control plane may soon start
+// another attempt of the job.
 func (r *run) leaseInDoubt() bool {
 	return boottime.Now()-max(r.began, time.Duration(r.renewed.Load())) > min(r.item.Assignment.TTL.D()/2, dirlock.MaxSilence)
 }
 
-// suspend pauses the run's processes until its lease has been renewed twice, because the first heartbeat reply after
-// an outage may precede the stop directive. If that directive arrives, it kills them outright, because a SIGTERM
-// handler could write to the next attempt's files.
+// suspend pauses the run's processes until its lease has been renewed twice. One renewal is not enough, because after
+// an outage the first heartbeat reply may arrive before the order to stop this attempt. If that order arrives, suspend
+// kills the processes outright, because a SIGTERM handler could write to the next attempt's files.
 func (r *run) suspend(ctx context.Context, why string) {
 	r.e.log.Warn("a job may have been replaced, and is suspended until the control plane confirms it", "job_id", r.item.Assignment.JobID, "why", why)
 	defer r.pauseTimeout()()
@@ -133,8 +136,8 @@ func (r *run) announce(what string) {
 	}
 }
 
-// tether makes a batch job in a shared directory die with the supervisor, which maintains its lock.
-// Call release when its processes are gone.
+// tether makes the kernel kill a batch job in a shared directory if the supervisor dies, because nothing would maintain
+// the directory's lock then. Call release when the job's processes are gone.
 func (r *run) tether(c *entropy.Completion) (release func()) {
 	if r.batch == nil || r.inCopy() {
 		return func() {}

@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// A script that starts with "#!/bin/bash -l" reads /etc/profile, which resets PATH. Bash then sources the file named
-// by BASH_ENV, so loginScript uses that to put the job's srun first again.
+// A script that starts with "#!/bin/bash -l" reads /etc/profile, which resets PATH. Bash then sources the file named by
+// BASH_ENV. That variable is pointed at loginScript, which puts the directory with the job's srun back at the front of
+// PATH.
 const (
 	loginFile   = "login.bash"
 	loginScript = `PATH=$ENTROPY_BATCH/bin:$PATH

@@ -17,8 +17,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// preventLosses looks for files that a job in a shipped directory wrote and that would not be saved. It fails the job
-// if they cannot be delivered to the paths where the user expects them.
+// preventLosses checks a batch job that ran in a copy of the submitter's directory. It looks for files that the job
+// wrote but that would not be saved, such as those outside the copy. It fails the job if they cannot be delivered to
+// the paths where the user expects them.
 func (r *run) preventLosses(c *entropy.Completion) {
 	if r.copy == nil {
 		return
@@ -34,7 +35,7 @@ func (r *run) preventLosses(c *entropy.Completion) {
 	}
 }
 
-// strays returns the files that the job wrote in its workspace but outside its copy of the shipped directory.
+// strays returns the files that the job wrote in its workspace but outside its copy of the submitter's directory.
 func (r *run) strays() (names []string) {
 	list, _ := os.ReadDir(r.dir.Path()) // on error, collecting the files fails too
 	for _, e := range list {
@@ -66,7 +67,8 @@ func (r *run) hasNewFile(path string) (found bool) {
 	return found
 }
 
-// rescueStrays moves files written outside the directory copy into it, and fails the job.
+// rescueStrays fails a job that wrote files in its workspace but outside its copy of the submitter's directory. It
+// moves those files into the copy, so that they are still saved.
 func (r *run) rescueStrays(c *entropy.Completion) {
 	a, strays := &r.item.Assignment, r.strays()
 	if len(strays) == 0 {
@@ -120,7 +122,8 @@ func (r *run) reportFarStrays(c *entropy.Completion) {
 	}
 }
 
-// warnOfLoss adds a warning to the job's result and to its directory state, which dependent jobs inherit.
+// warnOfLoss adds a warning to the job's result. It also stores the warning with the job's saved directory, so that
+// jobs that continue from that directory show it too.
 func (r *run) warnOfLoss(c *entropy.Completion, text string) {
 	c.Notes = append(c.Notes, cut("warning: "+text))
 	r.copy.Start.Conflicts = append(r.copy.Start.Conflicts, cut(text))

@@ -8,8 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// keepOldOutput renames an output file that is named after the job's number but exists before its first start.
-// Such a file comes from another cluster's job. Call it with the job's permissions.
+// keepOldOutput renames an existing output file so that it is not overwritten. It does so only on the job's first
+// start, and only if the file's name contains the job's number. Such a file must come from a job with the same number
+// on another cluster. Call it with the job's permissions.
 func (r *run) keepOldOutput(pattern string, log io.Writer) error {
 	a, name := &r.item.Assignment, r.batchFileName(pattern)
 	if a.Restarts > 0 || a.Spec.Batch.Append || !slurm.NamesOneJob(pattern, a.Spec.Array != nil) {

@@ -16,12 +16,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// maxSearched limits the entries examined below one of the job directory's earlier paths, which may be a large,
-// unrelated directory on this host.
+// maxSearched limits how many entries lostFile examines. The path that it searches held the job's directory on another
+// host or in an earlier run, but may be a large, unrelated directory on this host.
 const maxSearched = 10_000
 
-// watchOldPaths records the earlier paths of the job's directory, on the submitter's host and in earlier runs, and whether each
-// exists on this host. A job that has stored such a path may recreate that directory and write its results there.
+// watchOldPaths records the paths that the job's directory had on the submitter's host and in earlier runs, and whether
+// each exists on this host. A job that has stored such an absolute path may recreate the directory and write results
+// there, where they would not be saved. reportOldPaths checks for that after the run.
 func (r *run) watchOldPaths() {
 	b, start := r.item.Assignment.Spec.Batch, &r.copy.Start
 	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
@@ -37,8 +38,8 @@ func (r *run) watchOldPaths() {
 	})
 }
 
-// reportOldPaths fails a job that wrote files at its directory's earlier paths. If another program may have written
-// them, it only warns.
+// reportOldPaths fails a job that wrote files below a path that its directory had on the submitter's host or in an
+// earlier run. Such files are not saved. If another program may have written them, it only warns.
 func (r *run) reportOldPaths(c *entropy.Completion) {
 	spec := &r.item.Assignment.Spec
 	for _, dir := range slices.Sorted(maps.Keys(r.copy.absent)) {
@@ -56,7 +57,8 @@ func (r *run) reportOldPaths(c *entropy.Completion) {
 	}
 }
 
-// lostFile returns a file that was written below an old path while the job ran, or "".
+// lostFile returns a file that was written below dir while the job ran, or "" if it finds none. It skips a directory in
+// which new files are expected anyway.
 func (r *run) lostFile(dir string) (file string) {
 	if !r.copy.absent[dir] && r.inUse(dir) {
 		return ""

@@ -24,8 +24,9 @@ func (l *Limits) bounds(by controllers) bounds {
 	return b
 }
 
-// warden starts processes with bounds applied. It sets per-thread attributes on a dedicated thread, and per-process
-// limits temporarily around the fork. The caller must serialize starts.
+// warden starts processes with their [bounds], which they inherit from this process. It sets per-thread attributes such
+// as no_new_privs on a dedicated thread, and lowers this process's rlimits for the duration of the fork. The caller
+// must serialize starts.
 type warden struct {
 	other chan func() // runs functions on a thread with the opposite no_new_privs setting to the caller's; nil until needed
 	tame  bool        // the caller's thread has no_new_privs set

@@ -18,8 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// boxes ensures that an engine's containers are cleaned up. It records each runtime on disk before its first use,
-// and runs the keeper process, which removes containers if the supervisor dies.
+// boxes makes sure that the engine's containers are cleaned up. It records each container runtime on disk before its
+// first use, so that a cleanup after a crash knows where to look. It also runs the keeper, a process that removes the
+// containers if the supervisor dies.
 type boxes struct {
 	log      *slog.Logger
 	children *children

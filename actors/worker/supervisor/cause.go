@@ -54,8 +54,8 @@ type hostKills struct {
 	at time.Time // when the count was read
 }
 
-// hostKillsAge is the maximum age of the count for a starting run. A failed run refreshes it, so that its OOM kill
-// is not attributed to the next run.
+// hostKillsAge is how old the cached count of OOM kills may be when a run starts. A run that fails always refreshes the
+// count, so that its OOM kill is not attributed to the next run.
 const hostKillsAge = 100 * time.Millisecond
 
 // cached returns a count that is at most hostKillsAge old.
@@ -136,8 +136,8 @@ func describeLeftovers(list []leftover) string {
 		"; a job ends when its first process exits, so make that process wait for the others"
 }
 
-// explainEnd adds diagnostics to a completion. The run's processes must be gone and its logs complete.
-// lost is the error from writing the logs, if any.
+// explainEnd adds diagnostics to a completion. The run's processes must be gone and its logs complete. The `lost`
+// argument is the error from writing the logs, if any.
 func (r *run) explainEnd(c *entropy.Completion, lost error) {
 	failed := c.Outcome == entropy.OutcomeFailed
 	if r.explained {

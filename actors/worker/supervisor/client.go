@@ -176,12 +176,13 @@ func (c *Client) Stop(ctx context.Context, stops []entropy.StopDirective) error 
 	return c.call(ctx, opStop, stopBody{stops}, nil)
 }
 
-// Renew extends the trust deadline of assignments; see [Engine.Renew].
+// Renew extends the boot clock time until which the assignments' leases can be relied on; see [Engine.Renew].
 func (c *Client) Renew(ctx context.Context, ids []entropy.AssignmentID, trust time.Duration) error {
 	return c.call(ctx, opRenew, renewBody{ids, trust}, nil)
 }
 
-// Shorten lowers a run's trust deadline, and reports whether the supervisor confirmed it. An older supervisor does not.
+// Shorten makes a run's lease count as valid until the given boot clock time at the latest. It reports whether the
+// supervisor confirmed that, which an older supervisor never does.
 func (c *Client) Shorten(ctx context.Context, id entropy.AssignmentID, trust time.Duration) bool {
 	var done bool
 	return c.call(ctx, opShorten, shortenBody{id, trust}, &done) == nil && done
@@ -198,15 +199,15 @@ func (c *Client) Held(ctx context.Context) ([]entropy.Held, error) {
 	return reply.Held, err
 }
 
-// Exits returns up to limit exits whose sequence number exceeds the argument after. It waits for the first until ctx
-// ends; see [spool.Spool.Exits].
+// Exits returns the exits with a sequence number greater than `after`, up to the given limit. It blocks until there is
+// one or ctx ends; see [spool.Spool.Exits].
 func (c *Client) Exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
 	return c.GatherExits(ctx, after, limit, 0)
 }
 
 // GatherExits is like Exits, but first waits up to delay for more exits; see [spool.Spool.Gather].
 func (c *Client) GatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
-	if !c.hello.Ends { // without Ends, only these exits free the slots, so do not delay them
+	if !c.hello.Ends { // an older supervisor has no Ends call, so delaying exits would also delay freeing their slots
 		delay = 0
 	}
 	for {

@@ -25,7 +25,7 @@ const (
 	boxTemp = boxRoot + "tmp" // its TMPDIR
 )
 
-// box is the container of a run. The run's leader is the runtime's client.
+// box is the container of a run. The run's first process is the container runtime's client, such as "docker run".
 type box struct {
 	runtime *container.Runtime
 	spec    container.Run

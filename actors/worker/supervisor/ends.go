@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 )
 
-// The shortest jobs cost less than the calls and the commit needed to start the next ones. Their exits are therefore
-// reported in batches, so that the next jobs share that overhead.
+// A very short job takes less time to run than the calls and the control plane's commit that start the next job. The
+// exits of such jobs are therefore reported in batches, so that the next jobs share that overhead.
 const (
 	briefRun = 15 * time.Millisecond // a run younger than this is expected to end soon
 	endsWait = 3 * time.Millisecond  // how long to wait for such runs after a brief run has ended
@@ -34,7 +34,8 @@ func (e *Engine) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID
 	return ids, last, nil
 }
 
-// expectsEnd reports whether any run not in ended is younger than briefRun.
+// expectsEnd reports whether another run is likely to end soon, because it started less than briefRun ago. It ignores
+// the listed runs, which have already ended.
 func (e *Engine) expectsEnd(ended []entropy.AssignmentID) (expects bool) {
 	const enough = 16 // batch size at which waiting stops
 	if len(ended) >= enough {

@@ -54,8 +54,9 @@ type StartItem struct {
 	// AwaitMembers makes the command wait after its setup, until [Client.Proceed].
 	AwaitMembers bool `json:"await_members,omitempty"`
 
-	// SpoolsOutput says that the agent reads [spool.Exit].Output. It is not set for a job that could
-	// print a secret, because the spool's file keeps records after their jobs are decided.
+	// SpoolsOutput lets the supervisor store short output in the exit record ([spool.Exit].Output), from which the
+	// agent reads it. It is not set for a job that could print a secret, because records stay in the spool's file for a
+	// while after the result is delivered.
 	SpoolsOutput bool `json:"spools_output,omitempty"`
 }
 
@@ -247,8 +248,8 @@ func (e *Engine) begin(it StartItem) {
 	go r.main()
 }
 
-// limits returns the deadlines of a run that starts now. If the run must stop with its lease, its default grace
-// period is capped at a third of the TTL, so that a short lease still leaves time to work.
+// limits returns the deadlines of a run that starts now. If the run must stop before its lease expires, its default
+// grace period is capped at a third of the lease's TTL, so that a short lease still leaves time to work.
 func (it *StartItem) limits() deadline.Limits {
 	spec := &it.Assignment.Spec
 	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
@@ -295,7 +296,8 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 	}
 }
 
-// charge turns a stop into a failure for the job that is suspected of terminating the supervisor.
+// charge fails the job that is suspected of having sent SIGTERM to the supervisor. The other jobs that the resulting
+// shutdown ends count only as stopped.
 func (e *Engine) charge(c *entropy.Completion) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

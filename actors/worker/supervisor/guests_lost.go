@@ -12,8 +12,9 @@ import (
 
 func (r *run) ledger() rsh.Ledger { return rsh.LedgerOf(r.temp + "/" + passFile) }
 
-// checkGuests marks member 0 as stopped if the loss of another member interrupted a remote command or kept it from
-// starting, regardless of how the script handled that. Otherwise member 0's exit status is the job's result.
+// checkGuests corrects the result of member 0, which starts commands on the job's other members. If the loss of a
+// member interrupted such a command or kept it from starting, member 0 counts as stopped, however its script handled
+// the error. Otherwise member 0's exit status is the job's result.
 func (r *run) checkGuests(c *entropy.Completion) {
 	a := &r.item.Assignment
 	if !a.LaunchesFirst() || a.Rank > 0 {

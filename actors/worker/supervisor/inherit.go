@@ -49,7 +49,8 @@ func loginChanges(environ []byte) map[string]string {
 		name, value, _ := strings.Cut(string(v), "=")
 		theirs[name] = value
 	}
-	// A job's variables cannot unset one of the supervisor's, so use a value that is equivalent to unset.
+	// A job's variables can override the supervisor's but cannot remove them. For a variable that this process lacks,
+	// use a value that has the same effect as leaving it unset.
 	unset := map[string]string{"PATH": DefaultPath, "LANG": "", "TZ": firstText(localZone("/etc/localtime"), ":/etc/localtime")}
 	changes := map[string]string{}
 	for name, none := range unset {
@@ -60,8 +61,8 @@ func loginChanges(environ []byte) map[string]string {
 	return changes
 }
 
-// Apply adds this agent's settings to a job that is about to start. It adds the login variables to the job's own
-// variables, which take precedence over the supervisor's in every release.
+// Apply adds this agent's settings to a job that is about to start. It passes PATH, LANG and TZ as if the job had set
+// them itself, because supervisors of every release let a job's variables override their own.
 func (t *Takeover) Apply(it *StartItem) {
 	if t == nil {
 		return
@@ -74,8 +75,9 @@ func (t *Takeover) Apply(it *StartItem) {
 	}
 }
 
-// lowerCeiling records the hard limits that the launcher is about to adopt. Without privileges it cannot raise them
-// again. The caller holds mu.
+// lowerCeiling lowers e.ceiling, the highest hard limits that jobs can get, to the limits of a job that is starting.
+// The launcher process is about to apply those limits to itself, and without privileges it cannot raise them again. The
+// caller holds mu.
 func (e *Engine) lowerCeiling(in *Inheritance) {
 	if in == nil || len(in.Limits) != len(e.ceiling) || privileged() {
 		return

@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// readPlan loads the list of cached layers that the run uses.
+// readPlan loads the workspace's plan, which lists the cached file trees (layers) that hold the job's project and
+// inputs.
 func (r *run) readPlan() (err error) {
 	if spec := &r.item.Assignment.Spec; spec.HasInputs() || spec.NeedsTrees() {
 		r.plan, err = r.dir.Plan()
@@ -16,7 +17,8 @@ func (r *run) readPlan() (err error) {
 	return err
 }
 
-// mountLayers mounts the layers that the agent has not copied. Where that fails, it copies them.
+// mountLayers mounts the job's cached project and inputs as overlays, unless the agent has already copied them into the
+// workspace. If mounting fails, it copies them instead.
 func (r *run) mountLayers() error {
 	p, as := &r.plan, &r.item.As
 	if !p.MountWorkdir && !p.MountInputs {

@@ -52,8 +52,9 @@ func (l *Limits) forCgroup(by controllers) (h cgroupLimits) {
 	return h
 }
 
-// enableControllers enables the memory, CPU and PID controllers for the runs' cgroups, and returns those that it got. Workers
-// without limits do not call it, because it makes runs compete for CPU as groups rather than as processes.
+// enableControllers enables the memory, CPU and PID controllers for the runs' cgroups, and returns those that could be
+// enabled. A worker that enforces no limits does not call it, because the CPU controller makes runs compete for CPU
+// time as groups rather than as individual processes.
 func (c *cgroups) enableControllers() controllers {
 	c.division.Do(func() {
 		for _, dir := range []string{filepath.Dir(filepath.Dir(c.dir)), filepath.Dir(c.dir), c.dir} {
@@ -206,7 +207,7 @@ func (g *cgroup) inherited() int64 { return g.number("memory.current") }
 func (r *run) limit(b *slot) (bounds, error) {
 	l := &r.item.Limits
 	if r.box != nil {
-		l = new(Limits) // do not limit the runtime's client, which does shared work too; contain limits the container
+		l = new(Limits) // the runtime's client also does work for other jobs; run.contain limits the container instead
 	}
 	if *l == (Limits{}) && (b.cgroup == nil || b.cgroup.has == (cgroupLimits{})) {
 		return bounds{}, nil

@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 )
 
-// line is a pipelined connection to the launcher process. The launcher answers each request before it reads the next,
-// so if it dies, only the first unanswered request is in doubt.
+// line is a pipelined connection to the launcher process. The launcher answers each request before it reads the next.
+// So if it dies, only the first unanswered request may or may not have been carried out; it never read the others.
 type line struct {
 	// Requests and replies use separate sockets. With a single socket, each side would be woken whenever the other side reads.
 	conn, replies socket
@@ -81,15 +81,16 @@ var (
 )
 
 const (
-	// maxStarts limits the number of unanswered start requests. Each keeps its files open twice, and delays any reap
-	// request behind it.
+	// maxStarts limits the number of unanswered start requests. Each one holds duplicates of its job's file
+	// descriptors, and delays any reap request that is queued behind it.
 	maxStarts = 32
 	// maxAsked limits the total number of unanswered requests to the launcher.
 	maxAsked = 4 * maxStarts
 )
 
-// restFor returns how long to batch replies or exits, given the number of pending starts. The starts take longer than
-// that, so the launcher never runs out of work.
+// restFor returns how long to pause so that launcher replies or job exits accumulate into a batch. The argument is the
+// number of processes waiting to be started. Starting them takes longer than the pause, so the launcher never runs out
+// of work.
 func restFor(starts int) time.Duration {
 	const burst, forEach, most = 8, 200 * time.Microsecond, 50 * time.Millisecond
 	if starts < burst {
@@ -98,9 +99,9 @@ func restFor(starts int) time.Duration {
 	return min(time.Duration(starts)*forEach, most)
 }
 
-// startLine opens a connection to the launcher that sends requests on conn and reads the answers from replies. The
-// connection owns both sockets. It calls the function begun for each process that was, or may have been, started,
-// before the start request returns.
+// startLine opens a connection to the launcher over two sockets, one for requests and one for replies. The connection
+// owns both. For each process that was, or may have been, started, it calls the `begun` callback before the start
+// request returns.
 func startLine(conn, replies socket, begun func(child)) *line {
 	l := &line{conn: conn, replies: replies, asked: make(chan *request, maxAsked), starts: make(chan struct{}, maxStarts), done: make(chan struct{})}
 	l.encoder = gob.NewEncoder(&l.message)

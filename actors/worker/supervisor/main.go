@@ -72,7 +72,7 @@ func mainErr(args []string) error {
 	if *tries >= 0 {
 		return subject(*tries)
 	}
-	// Catch and discard these signals, because jobs would inherit SIG_IGN.
+	// Catch and discard these signals rather than ignoring them, because jobs would inherit SIG_IGN.
 	signal.Notify(make(chan os.Signal, 1), unix.SIGHUP, unix.SIGINT, unix.SIGPIPE)
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, unix.SIGTERM)
@@ -85,7 +85,7 @@ func mainErr(args []string) error {
 		signal.Reset(unix.SIGTERM)
 		return keep(*state, *keeps, os.Stdin, log)
 	}
-	system.PaceCollector(os.Getenv)                                // a supervisor never reaches main, which normally does this
+	system.PaceCollector(os.Getenv)                                // main normally does this, but a supervisor runs from an init function
 	self := slices.Clone(os.Args[:max(len(os.Args)-len(args), 1)]) // this program and the arguments that select Main
 	return serve(*state, *version, *idleExit, self, term, log)
 }
@@ -151,7 +151,7 @@ func Lock(path string) (io.Closer, error) {
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
 	if err := f.Truncate(0); err == nil {
-		_, _ = f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0) // only used in error messages
+		_, _ = f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0) // best effort: the PID identifies the holder, but is not part of the lock
 	}
 	return f, nil
 }

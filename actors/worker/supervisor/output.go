@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// output runs a helper program in its own process group, which is killed when ctx ends. It is the supervisor's
-// [container.Exec]; a child started with os/exec would be reaped as an orphan.
+// output runs a helper program in its own process group, which is killed when ctx ends. It implements [container.Exec].
+// The supervisor cannot use os/exec for this, because it would mistake that child for an orphan and reap it.
 func (c *children) output(ctx context.Context, argv []string) (container.Output, error) {
 	var none container.Output
 	stdout, stderr, err := twoFiles()

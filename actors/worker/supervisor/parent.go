@@ -100,7 +100,7 @@ func (p *parent) start(w *startRequest, a *entropy.Assignment) (int, *launcher, 
 }
 
 // findStarted returns the PID of the process that a dead launcher started for an assignment, or 0 if it started none.
-// asked is the time of the request, in the unit of [system.Process].Started.
+// The `asked` argument is the time of the start request, in the unit of [system.Process].Started.
 func (p *parent) findStarted(h *launcher, a entropy.AssignmentID, asked uint64) int {
 	for end := time.Now().Add(killTimeout); ; time.Sleep(time.Millisecond) {
 		halfway, ended := false, 0
@@ -120,9 +120,9 @@ func (p *parent) findStarted(h *launcher, a entropy.AssignmentID, asked uint64) 
 	}
 }
 
-// startedLast reports whether a process with no readable environment, such as an exiting one, is the one that the
-// launcher started but did not report. It must lead a process group in the launcher's session, have started after
-// the request, and not belong to another run.
+// startedLast reports whether pid is the process that the launcher started just before it died, without reporting it.
+// It handles processes that cannot be identified by their environment, such as one that is exiting. The process must
+// lead a process group in the launcher's session, have started after the request, and not belong to another run.
 func (h *launcher) startedLast(pid int, asked uint64) bool {
 	process, ok := system.ProcessOf(pid)
 	group, _ := unix.Getpgid(pid) // -1 on an error
@@ -206,8 +206,8 @@ func (p *parent) startLauncher() (*launcher, error) {
 	h := &launcher{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
 	h.line = startLine(socket(requests[0]), socket(replies[0]), h.enter)
 	go h.watch(p)
-	// The launcher dies at startup if it cannot create its threads. Detect that with a no-op request, before any job
-	// depends on it: PID 1 is never its child.
+	// The launcher dies at startup if it cannot create its threads. Detect that before any job depends on it, by asking
+	// it to reap PID 1. The request is harmless, because that process is never its child.
 	if h.ask(&request{reap: 1}) != nil {
 		return nil, fmt.Errorf("the jobs' parent process exited at its start: %w", unix.EAGAIN)
 	}
@@ -325,7 +325,8 @@ func (r *run) diedWithParent(c *entropy.Completion) {
 	r.explained = true
 }
 
-// reap reaps a run's exited leader, through the launcher if that is still its parent.
+// reap reaps a run's first process, which has exited. If the launcher is still its parent, the launcher does the
+// reaping.
 func (r *run) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	if r.launcher != nil {
 		if status, usage, err := r.launcher.reap(pid); err == nil {

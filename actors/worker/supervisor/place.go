@@ -138,8 +138,8 @@ func (r *run) removeTemp() {
 	}
 }
 
-// outputDelay is how long the first output of a job stays in memory. If the job succeeds before
-// that, its output is spooled with its exit.
+// outputDelay is how long a job's first output stays in memory before a log file is created. If the job succeeds within
+// that time, the output is stored in its exit record instead.
 const outputDelay = 150 * time.Millisecond
 
 func (r *run) newLog(stream string) *workspace.Log {

@@ -75,7 +75,7 @@ type Hello struct {
 
 	Packages bool `json:"packages,omitempty"` // it supports SetupPlan.Packages, and activates environments
 
-	Copies bool `json:"copies,omitempty"` // it restores and saves the state of a shipped directory
+	Copies bool `json:"copies,omitempty"` // it restores and saves a batch job's copy of the submitter's directory
 	Locks  bool `json:"locks,omitempty"`  // it locks the shared directories of batch jobs
 
 	// Terms describes the running jobs, for an agent that adopts them. Terms and Ceiling are pointers so that Hello
@@ -87,9 +87,10 @@ type Hello struct {
 	Ceiling *[]uint64 `json:"ceiling,omitempty"`
 }
 
-// Complete reports whether the supervisor has all features that the agent requires. An older one would ignore the
-// parts of a job that it does not know. A change that the agent relies on must add a field to Hello and to this
-// check. Features such as Signals and Trees are exempt, because labels keep away the jobs that need them.
+// Complete reports whether the supervisor has all features that the agent requires. An older supervisor would silently
+// ignore the parts of a job that it does not know. So any change that the agent relies on must add a field to Hello and
+// to this check. Features such as Signals and Trees are exempt: the worker advertises them as labels, and jobs that
+// need them go only to workers with those labels.
 func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
 
 type startBody struct {
@@ -194,7 +195,8 @@ func readMessage(r io.Reader) (message, error) {
 	return m, json.Unmarshal(b, &m)
 }
 
-// set decodes one JSON member on the fast path. It returns false for other members, such as "error".
+// set decodes one field of a message's JSON object, for the fast path of readMessage. It returns false for a field that
+// it does not handle, such as "error", which makes readMessage use the full decoder.
 func (m *message) set(name, value []byte) bool {
 	switch string(name) {
 	case "id":

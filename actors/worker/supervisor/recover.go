@@ -24,8 +24,9 @@ const recoverTimeout = 30 * time.Second
 // runtimes.
 const sweepTimeout = 15 * time.Second
 
-// recover cleans up after a supervisor that died. It kills the runs of this boot and reports them. It drops the runs
-// of earlier boots, unless they left a checkpoint: the control plane infers their loss from the worker's inventory.
+// recover cleans up after a supervisor that died. It kills the runs that started since the host booted, and reports
+// them. Runs from before a reboot are reported only if they left a checkpoint to upload. The others are simply dropped,
+// because the control plane sees that the worker no longer lists them and treats them as lost.
 func (e *Engine) recover() error {
 	starts, processes := e.spool.Unfinished()
 	var left []spool.Start

@@ -42,7 +42,7 @@ type run struct {
 
 	console *console   // nil unless the job is interactive
 	batch   *batch     // nil unless it is a batch job; set under mu
-	copy    *batchCopy // nil unless it saves the state of a shipped directory
+	copy    *batchCopy // its copy of the submitter's directory; nil unless that copy's state is saved
 
 	plan    workspace.Plan
 	placed  time.Time // see workspace.Wanted.Placed
@@ -51,7 +51,7 @@ type run struct {
 	activated map[string]string // the variables set by activating its software environment
 
 	meter     *meter.Meter                  // shared with the builder
-	phase     atomic.Pointer[entropy.Phase] // nil unless its command waits for a setup
+	phase     atomic.Pointer[entropy.Phase] // nil unless the command is waiting for a setup to finish
 	proceed   chan struct{}                 // signals that all members have finished their setup
 	setupTime time.Duration
 
@@ -391,8 +391,8 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	return pid, second
 }
 
-// rememberProcess records the leader in the spool, for a later supervisor to find. asked is the value of [startTicks]
-// before the start.
+// rememberProcess records the run's first process in the spool, so that a later supervisor can find it. The `asked`
+// argument is the value of [startTicks] just before the process was started.
 func (r *run) rememberProcess(pid int, asked uint64) {
 	p := spool.Process{AssignmentID: r.item.Assignment.AssignmentID, PID: pid}
 	if r.launcher != nil && startTicks() == asked { // still the same tick, so there is no need to read /proc

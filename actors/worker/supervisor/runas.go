@@ -129,8 +129,9 @@ func (r *run) setCredentials(attr *syscall.ProcAttr) error {
 	return nil
 }
 
-// noteReader marks the artifacts in directories that the run's account can still modify, so that they are read with
-// that account's permissions. By the time of the upload, the account has no access to the workspace.
+// noteReader marks the artifacts that lie outside the workspace, so that the upload reads them with the permissions of
+// the run's account. That account can still replace those files. Artifacts inside the workspace need no such care,
+// because the account loses access to it before the upload.
 func (r *run) noteReader(x *spool.Exit) {
 	if r.item.As.UID == 0 || r.item.Assignment.Spec.Cwd == "" {
 		return

@@ -112,7 +112,8 @@ func (e *Engine) sampleOnce() (pause time.Duration) {
 	}, time.Now())
 }
 
-// meterOfOrphan returns the meter of an adopted process, which may have ended, or nil.
+// meterOfOrphan returns the meter of the job that an orphaned process belongs to, or nil. The process has been
+// reparented to the supervisor, and may already have exited.
 func (e *Engine) meterOfOrphan(pid int) *meter.Meter {
 	if m := e.sampler.Owner(pid); m != nil {
 		return m

@@ -50,8 +50,9 @@ func inScope(command []string) []string {
 	if program, err = filepath.Abs(program); err != nil {
 		return nil
 	}
-	// Units stop in reverse order, so at a shutdown the scope lasts until the worker is evacuated
-	// and /run/nologin exists, and ends before network file systems are unmounted.
+	// At shutdown, systemd stops units in the reverse of their start order. So Before= keeps the scope alive until the
+	// worker has evacuated its jobs and /run/nologin exists, and After= ends it before network file systems are
+	// unmounted.
 	argv := []string{run, "--scope", "--quiet", "--collect", "--property=Delegate=yes", "--unit=" + scopePrefix + rand.Text(),
 		"--property=Before=entropy-worker.service", "--property=Before=systemd-user-sessions.service",
 		"--property=After=remote-fs.target", "--property=TasksMax=infinity"}

@@ -110,7 +110,7 @@ func (s *server) serveConn(conn net.Conn) {
 		cancel()
 		conn.Close()
 		calls.Wait()
-		if granted { // without an agent the control plane cannot recall grants, so hold them for the next agent to return
+		if granted { // stop starting granted jobs, which nobody can recall now; the next agent gives them back
 			s.engine.grants.Recall()
 		}
 		s.mu.Lock()

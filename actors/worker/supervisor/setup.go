@@ -63,7 +63,8 @@ func (b *builds) begin(env workspace.Environment, spec *entropy.JobSpec) (turn *
 	}
 }
 
-// failsFor reports whether a finished build failed and would fail the same way for spec.
+// failsFor reports whether a finished build failed, and would fail the same way for another job because that job has
+// the same variables and secrets.
 func (b *build) failsFor(spec *entropy.JobSpec) bool {
 	return b.failure != nil && maps.Equal(userVariables(b.spec), userVariables(spec)) && maps.Equal(b.spec.Secrets, spec.Secrets)
 }
@@ -75,7 +76,8 @@ func userVariables(spec *entropy.JobSpec) map[string]string {
 	return env
 }
 
-// admitToEnvironment gives the run's account the group that may read its tenant's environments.
+// admitToEnvironment lets the run's account read the software environments that were built for its tenant, by adding
+// the account to the tenant's Unix group.
 func (r *run) admitToEnvironment() error {
 	if r.plan.Setup == nil {
 		if r.item.Assignment.Spec.Setup != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// setUpTogether runs the setup, and then waits until the other members have finished theirs. A program that started
-// earlier could time out waiting for them.
+// setUpTogether runs the job's setup. For a member of a multi-node job, it then waits until the other members have
+// finished theirs. Otherwise this member's program could start early and time out while waiting for them.
 func (r *run) setUpTogether(c *entropy.Completion, log *workspace.Log) (err error) {
 	if r.plan.Setup == nil {
 		return nil

@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// shortageWait is how long a run waits out a resource shortage on its host, either to start or to write the rest of
-// its output. A run that cannot start by then is returned without counting as a failure.
+// shortageWait is how long a run waits for a resource shortage on its host to pass, either to start or to write the
+// rest of its output. A job that cannot start by then goes back to the control plane, without counting as a failure.
 const shortageWait = 5 * time.Minute
 
 // isShortage reports whether err means that the host has run out of processes, memory, file descriptors or disk space.
@@ -30,8 +30,9 @@ func isShortage(err error) bool {
 	return system.Shortage(err)
 }
 
-// retryOnShortage retries f, a step in starting the process, during a resource shortage. The run timeout counts from the
-// last try. A --no-retry job cannot be returned, so it waits indefinitely.
+// retryOnShortage calls f, a step in starting the process, and retries it during a resource shortage. The run timeout
+// counts from the last try. It gives up after shortageWait, except for a --no-retry job, which cannot be run again
+// elsewhere and so waits indefinitely.
 func (r *run) retryOnShortage(f func() error) error {
 	a := &r.item.Assignment
 	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: time.Second}
@@ -67,8 +68,8 @@ func (r *run) delayNote() []string {
 	return []string{fmt.Sprintf("its start was delayed because the worker was out of a resource: %v", r.delayed)}
 }
 
-// flushLog waits until a log's buffered output is written. It does not wait if the job was stopped, or if the job
-// itself filled the disk, because its files are removed only after its result is delivered.
+// flushLog waits until a log's buffered output has been written. It does not wait if the job was stopped. Nor does it
+// wait if the job itself filled the disk: that space is freed only after the job's result is delivered.
 func (r *run) flushLog(log *workspace.Log) {
 	if log.Flush() == nil || r.filledDisk() {
 		return

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// evacuationDelay is how long a failure during a shutdown keeps its slot, so that the agent
-	// begins to evacuate before it would start the next job.
+	// evacuationDelay is how long a job that fails during a host shutdown keeps its slot. The delay lets the agent
+	// notice the shutdown and begin to evacuate, instead of starting another job in that slot.
 	evacuationDelay = 2 * time.Second
 	// initInterval is the shortest time between two queries of systemd, which cost a process each.
 	initInterval = 250 * time.Millisecond
@@ -27,8 +27,9 @@ const (
 // shutdownReason returns the reason to report for a run that ended because the host is shutting down, or "" if it did
 // not. It applies to runs that the supervisor did not stop.
 //
-// The result waits briefly for the supervisor's SIGTERM; see package shutdown. Even earlier, init stops services that a
-// job may need, so a failure during a shutdown is not the job's fault.
+// Init may send SIGTERM to the job before the supervisor, so the function waits briefly to see whether the supervisor
+// gets one too; see package shutdown. Even before that, init stops services that a job may need, so any failure during
+// a shutdown is not counted as the job's fault.
 func (e *Engine) shutdownReason(c *entropy.Completion, ran time.Duration, mayRerun bool) entropy.Reason {
 	grace := shutdown.Grace(ran, c.Signal == "SIGTERM" || c.ExitCode != nil && *c.ExitCode == 128+int(unix.SIGTERM))
 	interrupted := c.Outcome == entropy.OutcomeFailed && e.hostIsStopping()
@@ -51,8 +52,9 @@ type initState struct {
 	stopping bool
 }
 
-// hostIsStopping reports whether the host is shutting down. systemd reports that before it stops the first service. The
-// evacuation request comes later, but works with any init system.
+// hostIsStopping reports whether the host is shutting down. It checks two sources: systemd, which reports a shutdown
+// before it stops the first service, and the evacuation request that is filed at shutdown. That request comes later,
+// but works with any init system.
 func (e *Engine) hostIsStopping() bool {
 	if _, asked, _ := e.requests.Pending(evacuation.Shutdown, time.Now()); asked { // the agent reports an unreadable request
 		return true

@@ -160,16 +160,17 @@ type signalSet uint64
 
 func (s signalSet) has(n unix.Signal) bool { return s>>(n-1)&1 == 1 }
 
-// catchAll reports whether a runtime seems to have installed handlers for all fatal signals, as
-// Go does, and Bash with an EXIT trap. Such a handler does not show that the program is ready.
+// catchAll reports whether a process seems to have handlers for all fatal signals. The Go runtime installs such
+// handlers, and so does Bash with an EXIT trap. They do not show that the program itself is ready for a signal.
 func (s signalSet) catchAll() bool { return s.has(unix.SIGSYS) && s.has(unix.SIGVTALRM) }
 
-// catchAllDelay is how long a job must have run before a handler for all signals is taken as a sign that it is ready;
-// see catchAll.
+// catchAllDelay is how long a job must have run before a process that catches all signals is assumed to be ready to
+// receive one; see catchAll.
 const catchAllDelay = time.Minute
 
-// receivers returns the outermost processes that handle a signal. Their descendants are left
-// out: a forked child has its parent's handlers only until it executes another program.
+// receivers returns the processes that have a handler for a signal and no ancestor with one. Their descendants are left
+// out because a forked child loses its inherited handlers when it executes another program, and the signal could then
+// kill it.
 func receivers(all map[int]process, number unix.Signal, caught func(pid int) signalSet, age time.Duration) (list []process) {
 	handlers, catchAlls := map[int]bool{}, map[int]bool{}
 	for pid := range all {

@@ -34,7 +34,8 @@ type owner struct {
 	temporary         bool // see runas.Account.Own
 }
 
-// foundProgram is the result of a lookup, which the next members of an array use for a short time.
+// foundProgram caches the path that a job's command resolved to. The next jobs of the same array reuse it for up to
+// lookupAge.
 type foundProgram struct {
 	query [3]string // the command's name, PATH and working directory
 	path  string
@@ -114,7 +115,8 @@ func (s *spares) keep(p *place) {
 	}
 }
 
-// remove removes the directories of a decided assignment, unless they are in the pool.
+// remove removes the directories of an assignment whose result has been delivered, unless they are in the pool for
+// reuse.
 func (s *spares) remove(id entropy.AssignmentID) error {
 	s.mu.Lock()
 	idle := slices.ContainsFunc(s.idle, func(p *place) bool { return p.id == id })

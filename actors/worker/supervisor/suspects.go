@@ -40,13 +40,15 @@ type suspect struct {
 }
 
 const (
-	// maxTrial limits the total time that other jobs wait for trials, but each trial may last at least minTrial.
+	// While a suspected job is on trial, no other job starts. maxTrial limits that delay for all suspects together,
+	// except that a single trial may always take minTrial.
 	maxTrial = time.Minute
 	minTrial = 2 * time.Second
-	// quietBefore is the minimum time between the start of another job and a trial.
+	// quietBefore is how long after the start of another job a trial may begin at the earliest, so that the suspect is
+	// not blamed for what that job does.
 	quietBefore = 5 * time.Second
-	// maxDeaths is the number of deaths after which a job is blamed anyway, because it may kill the supervisor only
-	// after its trial has ended.
+	// maxDeaths is the number of supervisor deaths after which a job that was running at all of them is blamed without
+	// further proof. This catches a job that kills the supervisor only after its trial has ended.
 	maxDeaths = 10
 	// maxSuspects limits the number of jobs in the file.
 	maxSuspects = 1000
@@ -63,9 +65,9 @@ func openSuspects(state, boot string, log *slog.Logger) *suspects {
 	return s
 }
 
-// blame records the jobs that were running when a supervisor died, and returns the one responsible, or "" if unknown.
-// killed is false if the supervisor only received SIGTERM. Operators send that too, so a job is then not blamed merely
-// for being the only one.
+// blame records the jobs that were running when a supervisor died, and returns the one responsible, or "" if that is
+// unknown. The `killed` argument is false if the supervisor only received SIGTERM. Operators send that too, so in that
+// case a job is not blamed merely for being the only one running.
 func (s *suspects) blame(left []spool.Start, now time.Time, killed bool) (guilty entropy.JobID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +98,9 @@ func (s *suspects) blame(left []spool.Start, now time.Time, killed bool) (guilty
 	return guilty
 }
 
-// enter blocks while another job is on trial, and starts a trial if this job is a suspect. It returns early if givenUp
-// is closed. Call leave when the run has ended.
+// enter is called before a job starts. A job that is suspected of killing the supervisor gets a trial, a period in
+// which no other job starts. So enter blocks during another job's trial, and then begins one for this job if it is a
+// suspect. It returns early if givenUp is closed. Call leave when the run has ended.
 func (s *suspects) enter(id entropy.JobID, givenUp <-chan struct{}) (leave func()) {
 	s.mu.Lock()
 	for s.trial != nil {
@@ -135,7 +138,8 @@ func (s *suspects) enter(id entropy.JobID, givenUp <-chan struct{}) (leave func(
 	return func() { timer.Stop(); over() }
 }
 
-// acquit ends a job's trial, and clears the job of suspicion if its death count has not changed.
+// acquit ends a suspected job's trial, so that other jobs can start again. It clears the job of suspicion if no further
+// supervisor death has been counted against it.
 func (s *suspects) acquit(id entropy.JobID, deaths int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

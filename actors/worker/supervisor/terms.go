@@ -22,7 +22,7 @@ func TermsOf(s *entropy.JobSpec, began time.Duration) Terms {
 		Saves: s.Checkpoint != nil, Shards: s.Checkpoint != nil && s.Checkpoint.Shards}
 }
 
-// terms returns the terms of all runs, for an agent that takes them over.
+// terms returns the timeout, retry and checkpoint settings of all runs, for a new agent that takes them over.
 func (e *Engine) terms() map[entropy.AssignmentID]Terms {
 	all := map[entropy.AssignmentID]Terms{}
 	e.runs.Range(func(_, v any) bool {

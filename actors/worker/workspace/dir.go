@@ -111,7 +111,8 @@ func (r *Root) Dir(id entropy.AssignmentID) Dir {
 
 // Sweep removes the workspaces and temporary directories of assignments for which keep returns false.
 func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
-	// Jobs may start meanwhile. Each creates its workspace before its TMPDIR, so list them in the reverse order.
+	// Jobs may start meanwhile, and each creates its workspace before its TMPDIR. List the temporary directories first,
+	// so that the workspace of each listed one is also found below.
 	temps, _ := os.ReadDir(r.temps.dir) // it does not exist until the first job
 	list, err := os.ReadDir(r.path)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Enclosing finds the attempt, of any worker, whose workspace or temporary directory contains
-// dir. It returns a path that is removed when that attempt ends, or "" for an ordinary directory.
+// Enclosing checks whether dir lies inside the workspace or temporary directory of a job attempt, on any worker. If so,
+// it returns a path that is removed when that attempt ends. Otherwise it returns "".
 func Enclosing(dir string) string {
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
@@ -19,7 +19,7 @@ func Enclosing(dir string) string {
 		switch {
 		case kind != workDir && kind != tempDir, unix.Access((&Root{path: parent}).emptyInputs(), unix.F_OK) != nil:
 		case kind == workDir && unix.Access(temps.dir, unix.F_OK) == nil: // Go handlers have no temporary directory
-			return temps.of(entropy.AssignmentID(filepath.Base(dir))) // the workspace outlives the attempt until its result is delivered
+			return temps.of(entropy.AssignmentID(filepath.Base(dir))) // the workspace stays until the result is delivered
 		default:
 			return dir
 		}

@@ -58,8 +58,9 @@ func (e Environment) Use() bool {
 // which have only 65,536 IDs.
 var tenantGroups = []struct{ first, count int }{{0x70000000, 0x0f000000}, {60706, 478}}
 
-// Admit creates the tenant's directory of environments. If accounts is set, it returns the group that may enter the
-// directory, which only this tenant's jobs get. The caller must serialize calls.
+// Admit creates the directory that holds the tenant's environments. Set `accounts` if jobs run under other accounts
+// than the worker's. It then returns the Unix group that may enter the directory, which must be given only to this
+// tenant's jobs. The caller must serialize calls.
 func (e Environment) Admit(accounts bool) (gid int, err error) {
 	dir := filepath.Dir(string(e))
 	if err := makePassable(filepath.Dir(dir)); err != nil {
@@ -147,8 +148,9 @@ func (e Environment) Begin(ctx context.Context, p *Plan, uid, gid int) error {
 // Remove removes the environment.
 func (e Environment) Remove() error { return removeAll(string(e)) }
 
-// Seal makes a finished build read-only, and returns its size. If lent is a temporary UID rather than 0, the worker
-// takes over its files, because another job will reuse that UID. The build's processes must be gone.
+// Seal makes a finished build read-only, and returns its size. The argument is the temporary UID that ran the build, or
+// 0 if there was none. The worker becomes the owner of that UID's files, because another job will reuse the UID. The
+// build's processes must be gone.
 func (e Environment) Seal(lent int) (size int64, err error) {
 	err = filepath.WalkDir(e.build(), func(name string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo

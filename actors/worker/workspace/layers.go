@@ -19,7 +19,8 @@ import (
 // Layer is the directory of an unpacked tree in the worker's cache. "" means none.
 type Layer string
 
-// lower returns the directory that an overlay of a whole workspace takes as a lower layer.
+// lower returns the directory to use as the overlayfs lower layer when this tree is mounted over a job's whole
+// workspace.
 func (l Layer) lower() string { return string(l) + "/workspace" }
 
 // Files returns the directory that has the tree's files.

@@ -15,10 +15,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// A job sees cached layers through an overlay, which copies a file only when the job writes to it.
-// The workspace is both the upper layer and the mount point. It is one mount, so a job can rename
-// files from its working directory into its artifact directory, and once it is unmounted the
-// workspace has just what the job wrote. The input directory is a second overlay.
+// A job sees cached file trees through an overlayfs mount, which copies a file only when the job writes to it. The
+// workspace is both the upper layer and the mount point. Because a single mount covers the whole workspace, a job can
+// rename files from its working directory into its artifact directory. After unmounting, the workspace contains only
+// what the job wrote. The input directory is a second overlay.
 
 // CanMount reports whether this process may mount file systems.
 func CanMount() bool {
@@ -72,8 +72,8 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 // optionEscaper quotes a path in the options of an overlay.
 var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
 
-// mountOverlay mounts an overlay at target. It creates the overlay's work directory at the path work, and further
-// directories whose paths have that prefix.
+// mountOverlay mounts an overlay at target. The `work` argument is the path at which it creates the overlayfs work
+// directory. With userns, it also creates a mount point next to that for each lower layer.
 func mountOverlay(target, upper, work string, lowers []string, userns *os.File) error {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Give makes a user the owner of the job's directories, so that only that user and the worker can access them.
-// The worker's own files, such as logs and checkpoint state, stay inaccessible to the user. Set filled if the
+// Give makes a user the owner of the job's directories, so that only that user and the worker can access them. The
+// worker's own files, such as logs and checkpoint state, stay inaccessible to the user. Pass true for `filled` if the
 // directories already contain files. None of the job's processes may be running yet.
 func (d Dir) Give(uid, gid int, filled bool) error {
 	for _, dir := range []string{d.Scratch(), d.Artifacts()} {

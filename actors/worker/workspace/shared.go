@@ -49,8 +49,8 @@ func MakeShared(state string) (string, error) {
 	return "", fmt.Errorf("create a directory for jobs that run under their own accounts: %w", errors.Join(errs...))
 }
 
-// passable returns the deepest directory on the path to dir that anyone can traverse, if it is on the same file
-// system, and otherwise "". It never returns "/".
+// passable looks among dir and its ancestors for the deepest directory that every user can traverse. It returns that
+// directory if it is on the same file system as dir, and otherwise "". It never returns "/".
 func passable(dir string) string {
 	var there unix.Stat_t
 	if unix.Stat(dir, &there) != nil {

@@ -69,7 +69,7 @@ func keepsArtifacts(spec *entropy.JobSpec, c *entropy.Completion) bool {
 	return true
 }
 
-// SavesCopy reports whether a batch job's shipped directory is saved after a run with this completion.
+// SavesCopy reports whether a batch job's copy of the submitter's directory is saved after a run with this completion.
 func SavesCopy(spec *entropy.JobSpec, c *entropy.Completion) bool {
 	return keepsArtifacts(spec, c) || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonSuperseded && c.Reason != entropy.ReasonCancel
 }

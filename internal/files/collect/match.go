@@ -15,9 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// This file matches shell-style patterns, and follows symlinks as long as they stay within the run's directories.
-// Throughout, rel is a file's real path relative to a place, and name is the path that the job used, which may
-// go through symlinks.
+// This file matches shell-style patterns, and follows symlinks as long as they stay within the run's directories. Three
+// parameters recur: `at` is one of those directories, `rel` is a file's real path below it, and `name` is the path that
+// the job used, which may go through symlinks.
 
 func openPlace(dir string) (*place, error) {
 	real, err := filepath.EvalSymlinks(dir)
@@ -225,8 +225,9 @@ func (c *collector) isGiven(rel string) bool {
 	return err == nil && a.SHA256 == in.SHA256
 }
 
-// written reports whether the run wrote a file. The ctime catches "cp -p" and tar, but is used only for files with
-// one link, because it also changes when the cache adds a hard link.
+// written reports whether the run wrote a file. Tools such as "cp -p" and tar preserve an old mtime, so it checks the
+// ctime too. It does that only for files with one link, because the ctime also changes when the worker's cache adds a
+// hard link.
 func (c *collector) written(fi fs.FileInfo) bool {
 	placed := c.want.Placed
 	return !placed.IsZero() && (fi.ModTime().After(placed) || hasOneLink(fi) && changedAt(fi).After(placed))
@@ -289,8 +290,8 @@ var (
 	errLinks     = errors.New("too many links to directories")
 )
 
-// follow resolves a symlink, whose target must be in one of the run's directories. If whole is set, the target is
-// collected recursively, so it must not contain the symlink itself.
+// follow resolves a symlink, whose target must be in one of the run's directories. Pass true for `whole` if the target
+// will be collected recursively. A target that contains the symlink itself is then an error.
 func (c *collector) follow(at *place, rel string, whole bool) (to *place, below string, kind fs.FileMode, err error) {
 	real, err := filepath.EvalSymlinks(c.hostTarget(filepath.Join(at.dir, rel)))
 	if err != nil {

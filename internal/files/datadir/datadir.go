@@ -8,11 +8,13 @@ import (
 	"slices"
 )
 
-// Folders lists the subdirectories that may be symlinks. Other symlinks may lead to files that are not Entropy's.
+// Folders lists the subdirectories that may be symlinks to other disks. [Walk] follows only these, because other
+// symlinks may lead to files that are not Entropy's.
 var Folders = []string{"store", "store/blob", "store/checkpoint", "store/log", "archive", "secrets"}
 
-// Walk is [fs.WalkDir] with paths relative to dir. It follows the links of [Folders], and skips lost+found.
-// The error for a broken link is not [fs.ErrNotExist], which callers take for a file that was just removed.
+// Walk is [fs.WalkDir] with paths relative to dir. It follows the symlinks listed in [Folders], and skips lost+found.
+// The error for a broken link deliberately does not match [fs.ErrNotExist], because callers take that to mean a file
+// that was just removed.
 func Walk(dir string, visit fs.WalkDirFunc) error {
 	var each fs.WalkDirFunc
 	each = func(rel string, e fs.DirEntry, err error) error {

@@ -26,8 +26,9 @@ func Parents(d *entropy.Directory) string {
 	return strings.Join(words, " ")
 }
 
-// Replaces reports whether a local directory (here) has replaced an earlier directory with the same path (old). That
-// is so if they share an ancestor, because the earlier directory's host then sees the new one too.
+// Replaces reports whether the local directory `here` has replaced `old`, which had the same path but may have been
+// seen from another host. That is so if the two have an ancestor in common, because the other host then sees the new
+// directory too. The last argument is the result of [Parents] for the old directory.
 func Replaces(here, old *entropy.Directory, oldParents string) bool {
 	ours, theirs := parents(here), strings.Fields(oldParents)
 	for i := range min(len(ours), len(theirs)) {
@@ -38,8 +39,9 @@ func Replaces(here, old *entropy.Directory, oldParents string) bool {
 	return false
 }
 
-// Deleted reports whether the directory old, which is missing on this host, was deleted rather than never shared. That
-// is so if this host has one of its ancestors.
+// Deleted is called for a directory that is missing on this host. It reports whether the directory was deleted, as
+// opposed to never having been shared with this host. That is so if this host can see one of its ancestors, which
+// oldParents identifies; see [Parents].
 func Deleted(old *entropy.Directory, oldParents string) bool {
 	dir := old.Path
 	for word := range strings.FieldsSeq(oldParents) {
@@ -51,15 +53,15 @@ func Deleted(old *entropy.Directory, oldParents string) bool {
 	return false
 }
 
-// isParent reports whether a local directory (here) is the ancestor of old that is identified by word, one entry in
-// the result of [Parents].
+// isParent reports whether the local directory `here` is a particular ancestor of `old`. The last argument identifies
+// that ancestor, and is one entry of the result of [Parents].
 func isParent(here *entropy.Directory, old entropy.Directory, word string) bool {
 	_, err := fmt.Sscanf(word, parentFormat, &old.Inode, &old.Born)
 	return err == nil && Same(&old, here)
 }
 
-// parents returns the directories above d in its file system, the nearest first. It omits those
-// that prove nothing: "/", and the top of a network file system, whose inode number is not unique.
+// parents returns the ancestors of d within its file system, nearest first. It omits two that cannot show that hosts
+// share a directory: "/", and the top of a network file system, whose inode number is not unique.
 func parents(d *entropy.Directory) (list []entropy.Directory) {
 	for dir := path.Dir(d.Path); dir != "/" && len(list) < maxParents; dir = path.Dir(dir) {
 		p := entropy.Directory{Path: dir, Host: d.Host}

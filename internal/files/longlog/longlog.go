@@ -25,7 +25,8 @@ type Log struct {
 	Limit int64  // maximum total size of the files, in bytes; at least 8
 }
 
-// parts is the maximum number of files in a log's tail. While the last one fills, three quarters of the tail remain.
+// parts is the maximum number of files in a log's tail. Starting a new file removes the oldest, so a log that has
+// reached its limit still keeps at least three quarters of a full tail.
 const parts = 4
 
 func (l Log) part() int64 { return l.Limit / (2 * parts) }

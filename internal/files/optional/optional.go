@@ -1,5 +1,5 @@
-// Package optional declares the private extensions of a content store. Package actors uses them if the
-// store has them, and package fabric asserts at compile time that the real store does.
+// Package optional declares interfaces that a content store may implement in addition to its public one. Package actors
+// uses them if the store has them, and package fabric asserts at compile time that the real store does.
 package optional
 
 import "github.com/entropy-fabric/entropy"

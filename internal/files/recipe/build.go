@@ -12,9 +12,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
-// The project's own packages are installed once, as editable, in the build's copy of the project. relocate.py then
-// replaces the path of that copy by ProjectVariable, so that jobs share the environment and each imports its own code.
-// If a recipe requests a regular (copying) install, that is used unless an editable install is known to be equivalent.
+// A project's own Python packages are installed once, in editable mode, from the copy of the project that the build
+// uses. Then relocate.py rewrites the environment to look in $ENTROPY_PROJECT_DIR instead of that copy, so jobs can
+// share the environment while each imports its own code. If a recipe asks for a regular install, which copies the code,
+// it gets one unless an editable install is known to be equivalent.
 
 // ProjectVariable is the environment variable with the path of the job's files.
 const ProjectVariable = "ENTROPY_PROJECT_DIR"
@@ -71,7 +72,8 @@ func (r *Recipe) Build(files Project) Build {
 		b.runsCode, b.metadata = b.runsCode || !declarative, b.metadata+f.metadata(dir)
 		packages, b.Inputs, b.Layout = append(packages, p.dir), append(b.Inputs, inputs...), append(b.Layout, f.layout(dir)...)
 		steps = append(steps, f.versionSteps(p.dir)...)
-		// If the whole package is a dependency of the setup, any edit causes a rebuild, so a copy cannot become stale.
+		// A regular install, which copies the code, is also safe if the setup lists the package's whole directory as a
+		// dependency. Any edit then causes a rebuild, so the installed copy cannot become stale.
 		if notEditable().MatchString(f.metadata(p.dir)) || slices.ContainsFunc(r.named, func(s string) bool { return strings.HasPrefix(p.dir+"/", s+"/") }) {
 			copied = append(copied, p.dir)
 		} else if declarative && !copiesData {
@@ -114,7 +116,8 @@ func (r *Recipe) find(files Project) *finder {
 	return f
 }
 
-// installSteps installs the packages that the recipe's script leaves out.
+// installSteps returns the shell commands that install the project's own packages, which the recipe's script leaves
+// out.
 func (r *Recipe) installSteps(copied []string) []string {
 	dir := shell.Words("./" + path.Dir(r.file))
 	switch whole := slices.Contains(copied, path.Dir(r.file)); {
@@ -132,8 +135,8 @@ func (r *Recipe) installSteps(copied []string) []string {
 	return nil
 }
 
-// withUVRun extends steps to check uv.lock and install uv_run.py. The check comes first, while the project's sources
-// are still present.
+// withUVRun adds two things to the build steps: a check that uv.lock is up to date, and the installation of uv_run.py.
+// The check comes first, while the project's sources are still present.
 func (r *Recipe) withUVRun(f *finder, steps []string) []string {
 	const program = "etc/entropy/uv_run.py"
 	root, members := path.Dir(r.file), map[string]string{}

@@ -25,8 +25,9 @@ type declaration struct {
 	data     bool     // a setting installs files outside the modules
 }
 
-// declaredInputs returns the files that an editable install of a package depends on, if the package is declarative.
-// It also reports whether the package has data files, which such an install may leave out.
+// declaredInputs returns the files that an editable install of the package in dir depends on. They are known only if
+// the package is declarative, meaning that its build runs none of the project's code. It also reports whether the
+// package has data files, which an editable install may leave out.
 func (f *finder) declaredInputs(dir string) (inputs []string, declarative, data bool) {
 	d := &declaration{finder: f, dir: dir, names: append([]string{"PKG-INFO", ".git_archival.txt"}, metadataFiles...)}
 	asksGit := versionFromGit().MatchString(f.metadata(dir)) && (exists(f.files, ".git/HEAD") || d.text(".git/HEAD") != "")
@@ -53,7 +54,8 @@ func (f *finder) declaredInputs(dir string) (inputs []string, declarative, data 
 
 var dataFiles = lazyregexp.New(`data[_-]files|\.(external-data|shared-data|shared-scripts|force-include|build-backend\.data)\.`)
 
-// content returns the files that a non-editable install of a declarative package may contain.
+// content returns the files that a regular (non-editable) install of the package in dir may copy. That is the whole
+// project if the package contains symlinks or its metadata refers to a parent directory.
 func (f *finder) content(dir string) (files []string) {
 	for _, name := range f.below(dir) {
 		files = append(files, path.Join(dir, name))
@@ -92,8 +94,9 @@ func (d *declaration) readSetupCfg() bool {
 
 var stringAssignment = lazyregexp.New(`(?m)^(\w+) *(?::[^=\n]*)?= *(?:"[^"\n]*"|'[^'\n]*') *(?:#.*)?$`)
 
-// readAttribute adds the module that defines an attribute such as app.__version__ to the inputs, and reports whether
-// the attribute's value is a literal. For any other value, the backend imports the module.
+// readAttribute handles a setting that takes its value from a Python attribute, such as app.__version__. It adds the
+// module that defines the attribute to the build's inputs, and reports whether the value is a string literal. If it is
+// not, the build backend has to import the module, which runs project code.
 func (d *declaration) readAttribute(name string) (literal bool) {
 	module, attribute := path.Split("/" + strings.ReplaceAll(name, ".", "/"))
 	for _, file := range d.below(d.dir) {
@@ -161,7 +164,8 @@ func (d *declaration) readTOML() bool {
 	return true
 }
 
-// appendSettings appends key=value for each string in a TOML value, and key= for an empty hook or another scalar.
+// appendSettings flattens a TOML value into lines of the form dotted.key=value, and appends them to settings. The value
+// is left empty for a scalar that is not a string, and for an empty table that enables a build hook.
 func appendSettings(settings []string, key string, value any) []string {
 	switch v := value.(type) {
 	case map[string]any:

@@ -33,8 +33,8 @@ type finder struct {
 	copiesMembers bool     // a source in the uv workspace has editable = false
 }
 
-// add records a local dependency whose path, name, is relative to base. If that is a package not seen before, add
-// returns its directory, and otherwise "".
+// add records a dependency on a local path, which is given relative to base. If the path is a package that has not been
+// seen before, add returns its directory, and otherwise "".
 func (f *finder) add(base, name string) string {
 	switch dir := path.Join(base, name); {
 	case name == "" || path.IsAbs(name) || strings.Contains(name, "://"):
@@ -145,7 +145,8 @@ func (f *finder) addUV(base, name string) {
 	}
 }
 
-// addPyproject records dir as a package, unless its pyproject.toml only lists the dependencies of some scripts.
+// addPyproject records dir as a package to install. It skips a directory whose pyproject.toml only lists dependencies,
+// as for a folder of standalone scripts.
 func (f *finder) addPyproject(dir string) {
 	p := readPyproject(f.files, dir)
 	if p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || exists(f.files, path.Join(dir, "setup.py")) ||
@@ -182,7 +183,8 @@ var (
 	notEditable = lazyregexp.New(`["']mesonpy["']|mypycify|hooks\.mypyc`)
 )
 
-// layout returns the top-level packages in a directory, whose names an editable install may record.
+// layout returns the __init__.py files of the top-level Python packages in dir. An editable install may record the
+// names of those packages, so adding or removing one requires a rebuild.
 func (f *finder) layout(dir string) (files []string) {
 	names := f.below(dir)
 	for _, name := range names {

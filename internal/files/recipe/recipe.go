@@ -31,7 +31,8 @@ const (
 	pipInstall = python + ` -m pip install --no-input --disable-pip-version-check `
 	pipScript  = makeVenv + ` && ` + pipInstall + `-r `
 
-	// An interpreter that uv downloads must outlive the build's home directory.
+	// The directory for Python interpreters that uv downloads is set next to the environment. The default is below the
+	// build's home directory, which may be deleted after the build.
 	uv        = `UV_PROJECT_ENVIRONMENT="$ENTROPY_ENV_DIR" UV_PYTHON_INSTALL_DIR="${ENTROPY_ENV_DIR%/*}/python" uv `
 	uvOptions = `--compile-bytecode --link-mode copy --project `
 	uvScript  = uv + `sync --frozen --no-install-workspace ` + uvOptions
@@ -51,8 +52,9 @@ type Files interface {
 // MaxFile is the size in bytes up to which a file is read to plan a setup.
 const MaxFile = 16 << 20
 
-// For returns the recipe of a setup. If its command is the path of a dependency file, the content selects the recipe.
-// If files is nil or lacks that file, the name does. Errors have CodeInvalid.
+// For returns the recipe for a job's setup. If the setup's command is the path of a dependency file, such as
+// requirements.txt, the file's content selects the recipe. If the files argument is nil or lacks that file, the file's
+// name selects it. Errors have CodeInvalid.
 func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
 	text := strings.TrimSpace(setup.Command)
 	r = Recipe{Script: setup.Command, Required: slices.Clone(setup.Files), named: setup.Files, file: path.Clean(text)}
@@ -96,8 +98,9 @@ func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
 
 var word = lazyregexp.New(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
 
-// namedPaths returns the words of a command that could be paths in the working directory, and those that the shell
-// expands. A lone "*" is left out: every edit would then cause a rebuild.
+// namedPaths returns the words of a shell command that could be paths in the working directory. The second result lists
+// those that are wildcard patterns. A lone "*" does not count as a pattern, because every edit to the project would
+// then cause a rebuild.
 func namedPaths(command string) (paths, patterns []string) {
 	for _, m := range word().FindAllStringSubmatch(command, -1) {
 		if p := path.Clean(m[1] + m[2] + m[3]); entropy.LocalPath(p) {

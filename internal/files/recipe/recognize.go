@@ -32,7 +32,8 @@ const (
 )
 
 var (
-	// usualName matches the names that select a recipe even if the content is not recognized. The tool then reports what is wrong.
+	// usualName matches the conventional names of dependency files. Such a name selects a recipe even if the file's
+	// content is not recognized, so that pip, uv or conda reports what is wrong with it.
 	usualName = lazyregexp.New(`^(?:[^\s;&|<>$]*/)?(?:[\w.-]*requirements[\w.-]*\.txt|uv\.lock|environment[\w.-]*\.ya?ml)$`)
 	dataName  = lazyregexp.New(`^[\w.-][\w./-]*\.(txt|lock|ya?ml|toml|json)$`)
 

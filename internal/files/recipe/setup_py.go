@@ -12,8 +12,8 @@ var (
 	// f-string, or a name with its leading dot and trailing equals sign.
 	pythonToken = lazyregexp.New(`#.*|r?(?:(?s:"""(?:\\.|.)*?"""|'''(?:\\.|.)*?''')|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|[()+%]|\*\*|` +
 		`(?i:r?fr?)["']|\.?[\pL_]\w*(?:\s*=+)?`)
-	// readingName matches the Python identifiers that a declarative setup.py may use. They let it read files by literal
-	// name, but not search for other files or run them.
+	// readingName matches the Python identifiers that a setup.py may use and still count as running no project code.
+	// They let it read files by literal name, but not search for other files or run them.
 	readingName = lazyregexp.New(`^(from|import|with|as|for|in|if|not|and|or|True|False|None|__file__|__name__\s*==|setuptools|os|io|re|codecs|pathlib|` +
 		`\.?(setup|find_(namespace_)?packages|open|Path|path|join|dirname|abspath)|` +
 		`\.(parent|resolve|read|read_text|readlines|splitlines|split|r?strip|startswith|search|group|M|MULTILINE))$`)

@@ -23,7 +23,8 @@ func (f File) Read() []string {
 	return strings.Fields(string(b))
 }
 
-// Write replaces the file without opening it, which is safe in a directory that a job owns.
+// Write replaces the file by renaming a new one over it. It never opens the old file, so it is safe in a directory that
+// a job owns, where that could be a symlink.
 func (f File) Write(servers []string) error {
 	return atomicfile.Write(string(f), []byte(strings.Join(servers, "\n")+"\n"), 0o644)
 }

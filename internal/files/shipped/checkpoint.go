@@ -23,9 +23,9 @@ const checkpointState = ".slurm-checkpoint"
 
 var errRewritten = errors.New("it was rewritten while it was being copied")
 
-// Snapshot copies the changes of a running job into an empty directory, for its checkpoint. The function written
-// reports whether a file is newer than the project. The function admit is called for each opened file, and can reject
-// it before it is copied.
+// Snapshot copies the files that a running job has changed into an empty directory, for its checkpoint. The `written`
+// callback reports whether a file was modified after the project's files were put in place. The `admit` callback sees
+// each opened file, and can return an error to keep it from being copied.
 func (c *Copy) Snapshot(to *os.Root, written func(fs.FileInfo) bool, admit func(fs.FileInfo) error) error {
 	var files []entropy.Artifact
 	err := c.walk(func(root *os.Root, name string, info fs.FileInfo) error {

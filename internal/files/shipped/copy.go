@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// Copy is a job's directory on one node.
+// Copy is a batch job's private copy of the submitter's directory, on one node.
 type Copy struct {
 	// Names holds the directory's path, followed by its absolute aliases.
 	Names []string
@@ -27,8 +27,8 @@ type Copy struct {
 	Ready time.Time // when the copy was complete, by the file system's clock; later changes are the job's
 }
 
-// Restore applies the changes that the attempt starts with. It moves their files from a directory
-// on the same file system, which it then removes.
+// Restore applies c.Start, the changes that earlier jobs or attempts made, to the copy. It moves the changed files in
+// from the given directory, which must be on the same file system, and then removes that directory.
 func (c *Copy) Restore(from string) error {
 	root, err := os.OpenRoot(c.Names[0])
 	if err != nil {
@@ -72,8 +72,9 @@ func (e *Entry) restore(root *os.Root, from string) error {
 	return nil
 }
 
-// State describes the directory, given the files that differ from the project. With onlyOwn it
-// leaves out the changes that the attempt started with.
+// State returns how the copy now differs from the submitted project. The files argument lists the regular files that
+// differ, with their hashes. If onlyOwn is true, the result omits changes that this attempt inherited from earlier jobs
+// or attempts.
 func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 	now, err := c.list()
 	if err != nil {

@@ -12,8 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// equalWrites finds files to which several jobs independently wrote the same content. If the jobs were appending,
-// a shared directory would have kept every job's lines, but there is no way to know whether they were.
+// equalWrites finds files to which several jobs, each in its own copy, wrote the same content. That looks harmless, but
+// if the jobs were appending, a shared directory would have kept the lines of all of them. There is no way to know
+// whether they were, so the user gets a warning.
 type equalWrites struct {
 	files, jobs map[string]bool
 	names       map[entropy.JobID]string
@@ -29,7 +30,8 @@ func IsCache(name string) bool {
 	})
 }
 
-// add examines the concurrent writes of one path.
+// add examines the concurrent writes to one path. It records the path if at least two writers produced the same content
+// as the winning write.
 func (w *equalWrites) add(winner *Entry, others []Entry) {
 	version := winner.Version()
 	if len(others) == 0 || winner.Kind != tree.File || version == emptyVersion || IsCache(winner.Path) {

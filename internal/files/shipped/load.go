@@ -23,7 +23,7 @@ type Store interface {
 	Open(ctx context.Context, file *Source) (io.ReadCloser, error)
 }
 
-// Is reports whether a job is a batch job whose directory was shipped.
+// Is reports whether a job is a batch job whose directory was shipped, that is, uploaded with the job.
 func Is(spec *entropy.JobSpec) bool { return spec.Batch != nil && spec.Project != nil }
 
 // Name returns the job's number in the form used in the name of its output file.
@@ -37,8 +37,8 @@ func Name(j *entropy.Job) string {
 	return strconv.FormatUint(j.Number, 10)
 }
 
-// LastSaved returns the last attempt whose first node saved the directory, and the last one that
-// has run and ended since. Either may be nil.
+// LastSaved returns two attempts of a job, either of which may be nil. The first is the latest attempt whose first node
+// saved its working directory. The second is the latest attempt after that which ran and ended without saving.
 func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 	for i := range slices.Backward(j.Attempts) {
 		t := &j.Attempts[i]
@@ -78,8 +78,8 @@ func (m *Merge) Skip(id entropy.JobID) {
 	m.added[id] = true
 }
 
-// Add merges the directory that j saved. If j was submitted from the same directory by a job that has finished, Add
-// also merges the directory that the submitting job saved.
+// Add merges the directory that j saved. If j was submitted by another job that used the same directory and has since
+// finished, Add merges that job's saved directory too.
 func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	m.Skip(j.ID)
 	m.equal.addJob(j)
@@ -107,7 +107,7 @@ func (m *Merge) notef(format string, args ...any) {
 	m.Notes = appendNew(m.Notes, fmt.Sprintf(format, args...))
 }
 
-// available returns those jobs of a dependency whose files can still be read.
+// available returns the jobs that a dependency refers to, except those whose files can no longer be read.
 func (m *Merge) available(ctx context.Context, d entropy.Dependency) ([]*entropy.Job, error) {
 	jobs, err := m.Store.Jobs(ctx, d)
 	switch entropy.ErrorCode(err) {
@@ -214,7 +214,7 @@ func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*S
 	return s, err
 }
 
-// deriveState returns the state of a node that saved only files, as earlier releases do.
+// deriveState reconstructs the [State] of a node that saved its files but no state, as workers of earlier releases do.
 func (m *Merge) deriveState(ctx context.Context, j *entropy.Job, files map[string]*Source) (State, error) {
 	before, err := m.dependenciesOf(ctx, j)
 	s, got := State{Conflicts: before.Conflicts}, before.index()
@@ -233,8 +233,8 @@ func (m *Merge) deriveState(ctx context.Context, j *entropy.Job, files map[strin
 	return s, err
 }
 
-// dependenciesOf returns the merged state of those of a job's dependencies that still exist. It caches the result for
-// jobs with the same dependencies.
+// dependenciesOf merges the directories that a job's dependencies saved, skipping those that no longer exist. It caches
+// the result for other jobs with the same dependencies.
 func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, error) {
 	if m.inherited == nil {
 		m.inherited = map[string]*Merge{}

@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// Merge combines the directories that jobs and their nodes saved. A write replaces the earlier writes that it was based
-// on. Any other two writes to one path conflict, whatever the file held before: the one saved last wins, and contents
-// are never merged.
+// Merge combines the directories that jobs and their nodes saved. If a job changed a file that it inherited from
+// another job, its version replaces the inherited one. Any other two writes to one path conflict, whatever the file
+// held before. The write that was saved last then wins; contents are never merged.
 type Merge struct {
 	Store Store
 	// Notes describe files that are missing.
@@ -61,7 +61,8 @@ func appendNew(list []string, more ...string) []string {
 	return list
 }
 
-// byAge orders writes as they were saved. Among the nodes of one job, deletions come first.
+// byAge orders writes by the time at which they were saved, oldest first. The nodes of one job share that time; among
+// their writes, deletions come first.
 func byAge(a, b *Entry) int {
 	return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Changed, b.Changed), strings.Compare(a.Writer, b.Writer), strings.Compare(a.Version(), b.Version()))
 }
@@ -109,8 +110,8 @@ func (e *Entry) Job() string {
 	return job
 }
 
-// WrittenBy reports whether one of the given jobs, keyed by [Name], wrote e or wrote the same content to the same
-// path. The latter happens when a job fetches a child's file.
+// WrittenBy reports whether one of the given jobs, keyed by [Name], wrote e or wrote the same content to the same path.
+// The latter happens when a job fetches a file from a job that it submitted.
 func (m *Merge) WrittenBy(e *Entry, jobs map[string]bool) bool {
 	for _, other := range m.versions[e.Path] {
 		if jobs[other.Job()] && other.Version() == e.Version() {
@@ -123,10 +124,10 @@ func (m *Merge) WrittenBy(e *Entry, jobs map[string]bool) bool {
 // onNode separates the job and the rank in Entry.Writer.
 const onNode = " on node "
 
-// unreplaced returns the writes that no other write was based on.
+// unreplaced takes the writes to one path, and returns those that no other write was based on.
 //
-// A project's files have no write history, so each is taken to include any write of the same content made before the
-// project was shipped.
+// A job may also get an earlier write through its uploaded project, whose files carry no history. A project's file is
+// therefore assumed to come from any write that has the same content and was made before the upload.
 func unreplaced(all []*Entry) []*Entry {
 	followed, shipped := map[string]bool{}, map[string]int64{}
 	for _, e := range all {

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// OriginVariable names a batch job variable that is set if another job submitted it from a directory copy.
-// It lists that copy's paths, one per line.
+// OriginVariable names a variable of a batch job that was submitted by another batch job. It is set if the submitting
+// job ran in a copy of its directory, and lists the paths of that copy, one per line.
 const OriginVariable = "SLURM_SHIPPED_FROM"
 
 var (
@@ -22,8 +22,8 @@ var (
 	restOfName = lazyregexp.New(`^[\w.-]`)
 )
 
-// NamedBy describes which part of a job, its script or its environment, mentions dir or a path in it.
-// It returns "" if neither does.
+// NamedBy checks whether a job mentions dir or a path below it. It returns a phrase that says where, such as "the
+// script", or "" if neither the job's script, its arguments nor its environment does.
 func NamedBy(spec *entropy.JobSpec, script []byte, dir string) string {
 	names := func(text string) bool {
 		return len(dir) > 1 && slices.ContainsFunc(strings.Split(text, dir)[1:], func(rest string) bool { return !restOfName().MatchString(rest) })

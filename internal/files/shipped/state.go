@@ -48,11 +48,11 @@ type Entry struct {
 
 	// Follows holds the [Entry.Mark] of each write that this one is based on, oldest first.
 	Follows []string `json:"follows,omitempty"`
-	// Replaces holds the [Entry.Version] of each earlier content, for comparison with the submitter's files, which have
-	// no marks.
+	// Replaces holds the [Entry.Version] of each earlier content of the path. It is used for comparison with the
+	// submitter's local files, which can be identified only by their content.
 	Replaces []string `json:"replaces,omitempty"`
-	// Shipped maps those versions that came from a project to the time of shipping, in Unix nanoseconds.
-	// The writing attempt saves the time as zero; [Merge] fills it in.
+	// Shipped covers the versions in Replaces that came from an uploaded project. It maps each to the time of that
+	// upload, in Unix nanoseconds. The attempt that writes the entry saves the time as zero, and [Merge] fills it in.
 	Shipped map[string]int64 `json:"shipped,omitempty"`
 	// Writer names the job that wrote the entry, and At is when the control plane saw that attempt end.
 	// The writing attempt saves both as zero; [Merge] fills them in.
@@ -75,7 +75,8 @@ type Source struct {
 type Start struct {
 	State
 	Notes []string `json:"notes,omitempty"` // for the job's output
-	// SavedAt is when an earlier attempt saved the state, if one did. A later checkpoint replaces it.
+	// SavedAt is when an earlier attempt saved this state, if one did. If the job has a newer checkpoint, the state in
+	// that checkpoint is used instead.
 	SavedAt time.Time `json:"saved_at,omitzero"`
 	Lost    string    `json:"lost,omitempty"` // describes a later attempt that saved nothing
 	// InCopy and InPlace record whether the job's predecessors ran in a copy or in the submitter's directory.
@@ -132,12 +133,12 @@ func (e *Entry) Version() string {
 	return string(e.Kind)
 }
 
-// DeclinedVariable names the batch job variable that lists, by [Entry.Mark], the entries not to inherit from
-// dependencies, because the submitter has fetched and then changed them.
+// DeclinedVariable names a batch job variable that lists writes, by [Entry.Mark], that the job must not inherit from
+// its dependencies. The submitter has already fetched those files and changed them since.
 const DeclinedVariable = "SLURM_DECLINED_FILES"
 
-// TimeVariable names the batch job variable that holds the time, in Unix nanoseconds, at which another job shipped its
-// directory. It uses the same clock as that job's Entry.Changed.
+// TimeVariable names a variable of a batch job that was submitted by another job. It holds the time at which the
+// submitting job uploaded the directory, in Unix nanoseconds, on the same clock as that job's Entry.Changed.
 const TimeVariable = "SLURM_SHIPPED_AT"
 
 // Mark returns a unique identifier for the write. It includes a time, to distinguish attempts and the jobs of
@@ -149,7 +150,7 @@ func (e *Entry) Mark() string {
 // Supersedes reports whether e was derived from the content of old, a file in the submitter's directory.
 func (e *Entry) Supersedes(old *Entry) bool { return slices.Contains(e.Replaces, old.Version()) }
 
-// replace adds olds, which are ordered oldest first, and all their ancestors to e's history.
+// replace records that e replaces the given entries, which are ordered oldest first, and everything that they replaced.
 func (e *Entry) replace(olds ...*Entry) {
 	var follows, replaces []string
 	shipped, self := map[string]int64{}, e.Mark()
@@ -183,8 +184,9 @@ func shorten(history []string) (short []string) {
 	return short
 }
 
-// inherit links e to the entry that its job started with, and reports whether e is a new write. If touched is true, it
-// means that the job wrote the file, even if its content is unchanged.
+// inherit compares e with the entry that the path had when the job started, and reports whether e is a new write. If it
+// is, the old entry joins e's history. Otherwise e becomes a copy of the old entry. Pass true for `touched` if the job
+// wrote the file, which counts as a new write even if the content is unchanged.
 func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
 	if e.Same = e.Version() == old.Version(); e.Same && !touched {
 		source := e.Source
@@ -196,7 +198,8 @@ func (e *Entry) inherit(old *Entry, touched bool) (written bool) {
 	return true
 }
 
-// fromProject converts an entry of the shipped project into the first entry of a write history.
+// fromProject marks an entry as coming from the uploaded project rather than from a job. The result is the starting
+// point of that path's history.
 func fromProject(e Entry) *Entry {
 	e.Shipped = map[string]int64{e.Version(): 0}
 	return &e

@@ -1,5 +1,5 @@
-// Package smallfile reads user-specified files that must fit in memory, such as certificates and lists. The name may
-// be that of a device or a pipe that never ends.
+// Package smallfile reads user-specified files that must fit in memory, such as certificates and lists. It limits their
+// size, because the user may name a device or a pipe that never ends.
 package smallfile
 
 import (

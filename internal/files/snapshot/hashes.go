@@ -100,8 +100,12 @@ func (c *hashCache) of(key string, compute func() (string, error)) (sum string, 
 	return sum, nil
 }
 
-// ofFile returns the hash of a file; compute must verify the stamp after reading. The hash of a file that was just
-// written is cached only if waiting until its stamp is reliable costs less than hashing it again.
+// ofFile returns the hash of a file, from the cache or by calling compute. After reading the file, compute must verify
+// that its metadata still matches s.
+//
+// A file that was just written could change again within the same clock tick, leaving its metadata the same. Before
+// caching such a file's hash, ofFile waits for the tick to pass. If that would take longer than hashing the file again,
+// it skips the cache.
 func (c *hashCache) ofFile(s stamp, compute func() (string, error)) (string, error) {
 	unsettled := s.settlesAt().Sub(c.began)
 	if c.file == "" || unsettled > min(s.hashTime(), 2*time.Second) {

@@ -29,7 +29,8 @@ type rule struct {
 	own      bool // it is from an .entropyignore, so it takes precedence over all of Git's
 }
 
-// rules are ordered by rising precedence within each kind of file. Their paths start at the top of the Git checkout.
+// rules is a list of ignore rules. Those from .entropyignore files override Git's, and within each of the two groups a
+// later rule overrides an earlier one. Their paths are relative to the top of the Git checkout.
 type rules []rule
 
 // match returns the highest-precedence rule that matches a path, or nil.
@@ -90,9 +91,9 @@ func (rs rules) withDir(dir, base string) (_ rules, err error) {
 	return rs, err
 }
 
-// inheritedRules returns the rules that a directory gets from the Git checkout that it is in,
-// and its path there with a final slash. If the directory is itself ignored, the user has still
-// asked for it, so the rules that would exclude everything in it are left out.
+// inheritedRules returns the ignore rules that a directory inherits from the Git checkout around it. It also returns
+// the directory's path within that checkout, with a final slash. The user may have asked for a directory that is itself
+// ignored. In that case, the rules that would exclude everything in it are dropped.
 func inheritedRules(dir string) (rs rules, prefix string, err error) {
 	top, below := dir, []string(nil)
 	for excludeFile(top) == "" {

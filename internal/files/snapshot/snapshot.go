@@ -1,4 +1,5 @@
-// Package snapshot turns a local directory into a tree, and uploads what the control plane lacks.
+// Package snapshot lists and hashes a local directory in the format of package tree, and uploads the content that the
+// control plane does not have yet.
 package snapshot
 
 import (
@@ -88,7 +89,7 @@ func Project(ctx context.Context, dir string, o Options) (*Snapshot, error) {
 	return list(ctx, dir, o, true)
 }
 
-// Input lists everything in an input directory. Links to files, and links that leave it, are
+// Input lists everything in an input directory. Symlinks to files, and symlinks that point outside the directory, are
 // replaced by their targets.
 func Input(ctx context.Context, dir string, o Options) (*Snapshot, error) {
 	return list(ctx, dir, o, false)
@@ -217,9 +218,9 @@ func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir stri
 	return hashes.ofFile(from.stamp, func() (string, error) { return hashLarge(ctx, from) })
 }
 
-// Pack boundaries are content-defined: a file's hash decides whether the pack ends after it, with a probability
-// proportional to the file's weight. An edit therefore changes the pack of that file and leaves the others as they
-// were. The Python client uses the same rule.
+// Small files are concatenated into packs, whose boundaries depend only on content. A file's hash decides whether its
+// pack ends after it, with a probability proportional to the file's weight (its size plus fileWeight). An edit
+// therefore changes the pack of that file and leaves the others as they were. The Python client uses the same rule.
 const (
 	packWeight = 512 << 10 // average total weight of a pack
 	fileWeight = 2 << 10   // added to a file's size to give its weight

@@ -38,8 +38,8 @@ func Missing(ctx context.Context, service entropy.Service, blobs []Blob) (missin
 	return missing, nil
 }
 
-// Upload stores blobs. progress, which may be nil, is called from several goroutines with the number of files and bytes
-// just sent. After an error, call [Missing] to find the remaining blobs.
+// Upload stores blobs on the control plane. The progress callback, which may be nil, is called from several goroutines
+// with the number of files and bytes just sent. After an error, call [Missing] to find the remaining blobs.
 func Upload(ctx context.Context, service entropy.Service, blobs []Blob, progress func(files, bytes int64)) error {
 	if progress == nil {
 		progress = func(int64, int64) {}

@@ -38,7 +38,8 @@ type place struct {
 	local string // with symlinks resolved
 	path  string // in the tree, with a final slash unless it is ""
 	rules rules
-	// root is the directory that links may point into: the project, or the target of a shipped link.
+	// root is the directory that symlinks may point into: the project, or an outside directory that is uploaded in
+	// place of a symlink to it. rootPath is its path in the tree.
 	root, rootPath string
 }
 
@@ -100,9 +101,9 @@ func isDir(local string) bool {
 	return err == nil && info.IsDir()
 }
 
-// excluded reports whether a file or directory is excluded from a project. A link to a directory counts as a
-// directory, unlike in Git: "data/" is meant for a linked data set too. Only an .entropyignore can re-include .git or
-// an environment.
+// excluded reports whether a file or directory is excluded from a project. Unlike in Git, a symlink to a directory
+// counts as a directory, because a rule such as "data/" is meant to exclude a linked data set too. Installed Python
+// environments and .git are excluded unless an .entropyignore re-includes them.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
 		if !r.negated {
@@ -208,7 +209,8 @@ func (w *walker) visitLink(at *place, local, name string) error {
 	return w.addDir(place{resolved, name + "/", at.rules, resolved, name + "/"})
 }
 
-// inside returns the relative target of a link in this directory, if it stays below the root.
+// inside reports whether a symlink in this directory points below at.root. If so, it returns the target as a relative
+// path.
 func (at *place) inside(target, resolved string) (string, bool) {
 	if !filepath.IsAbs(target) && !strings.HasPrefix(target, "/") && filepath.IsLocal(filepath.Join(filepath.FromSlash(at.path[len(at.rootPath):]), target)) {
 		return target, true
@@ -266,7 +268,8 @@ func (w *walker) noteEmptySubmodules() {
 	}
 }
 
-// checkLinks reports the links that need a decision, and notes those that will dangle.
+// checkLinks returns an error if symlinks point outside the project and the user has not chosen what to do with them.
+// It adds warnings for choices that match no link, and for links whose targets are not uploaded.
 func (w *walker) checkLinks() error {
 	if len(w.undecided) > 0 {
 		return invalid("the project has links that point outside it: %s", human.Some(w.undecided, 10)).

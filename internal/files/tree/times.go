@@ -10,8 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A project's modification times are a blob of their own, so that a tree's hash depends on its content alone. After
-// this header it has a line for each file and directory, in the order of the manifest, with the nanoseconds since 1970.
+// A project's modification times are stored in a separate blob, so that a tree's hash depends on its content alone. The
+// blob starts with timesHeader. One line follows for each file and directory, in the order of the manifest, with its
+// time in nanoseconds since 1970.
 const timesHeader = "entropy-times 1\n"
 
 // EncodeTimes returns the blob with the modification times of the files and directories.
@@ -33,8 +34,9 @@ func CutTimes(text []byte) (manifest, times []byte) {
 	return text, nil
 }
 
-// SetTimes sets the modification times from an untrusted blob. Times after now are moved back and keep
-// their order, so that anything a job writes is newer than its project, whatever the submitter's clock showed.
+// SetTimes sets the modification times from an untrusted blob. Times in the future are moved to just before `now`,
+// keeping their order. Anything that a job writes is then newer than its project, even if the submitter's clock was
+// ahead.
 func (m *Manifest) SetTimes(blob []byte, now time.Time) error {
 	lines := bytes.Fields(bytes.TrimPrefix(blob, []byte(timesHeader)))
 	var timed []*Entry

@@ -39,8 +39,9 @@ func Disk(dir string, minFree int64) string {
 
 const checkFile = ".write-check"
 
-// Touch is like [Write], but lets a healthy disk sleep: it writes only if the file that Write left cannot be opened for
-// writing. It detects a file system that the kernel has stopped after errors, and blocks on one that is frozen.
+// Touch is like [Write], but lets a healthy disk sleep. It only opens the test file from an earlier Write for writing,
+// and falls back to Write if that fails. This still detects a file system that the kernel has stopped after errors, and
+// blocks on one that is frozen.
 func Touch(dir string) string {
 	_ = unix.Unlink(filepath.Join(dir, checkFile+".absent")) // the file never exists, but the call blocks while the file system is frozen
 	f, err := os.OpenFile(filepath.Join(dir, checkFile), os.O_WRONLY, 0)

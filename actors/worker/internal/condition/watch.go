@@ -25,14 +25,14 @@ type Watch struct {
 	began    atomic.Pointer[time.Time] // start time of the running check, or nil
 }
 
-// NewWatch returns a watch that is not running yet. If the check hangs, the reported reason uses the argument subject
-// to describe it.
+// NewWatch returns a watch that is not running yet. The subject, such as "its health check", names the check in the
+// message that is reported if the check hangs.
 func NewWatch(subject string, interval time.Duration, check func(ctx context.Context, failing bool) string) *Watch {
 	return &Watch{subject: subject, interval: interval, check: check, wake: make(chan struct{}, 1)}
 }
 
-// Reason returns the reason from the latest check, which is "" if the check passed. The result known is false until
-// there is a first result.
+// Reason returns why the latest check failed, or "" if it passed. The boolean is false until the first check has
+// finished or timed out.
 func (w *Watch) Reason() (reason string, known bool) {
 	if r := w.reason.Load(); r != nil {
 		return *r, true

@@ -42,8 +42,9 @@ const (
 	probeTime = 3 * time.Second
 	// staleAfter is how long Acquire watches an untouched lock before it breaks it.
 	staleAfter = 7 * time.Second
-	// MaxSilence is how long a holder may go without a renewal before its lease is in doubt. It is less than probeTime
-	// plus staleAfter, the time that a new attempt waits before it breaks the lock.
+	// MaxSilence is how long the lock's holder may go without a lease renewal before it must assume that another
+	// attempt could replace it. It is shorter than probeTime plus staleAfter, the time that a new attempt waits before
+	// it breaks the lock.
 	MaxSilence = 7 * time.Second
 	maxContent = 512
 )
@@ -70,7 +71,7 @@ func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock
 		return nil
 	}
 	lost := map[string]bool{}
-	for _, d := range s.After { // the members of a sequential array share a lock, whose file exists while one runs
+	for _, d := range s.After { // jobs of a one-at-a-time array share a lock, whose file exists while any of them runs
 		if d.On == entropy.OnEnd || d.On == entropy.OnFailure {
 			lost[string(d.Job)] = false
 		}
@@ -97,8 +98,9 @@ func pathOf(dir, key string) string {
 	return filepath.Join(dir, fmt.Sprintf("%s%.8x", slurm.LockPrefix, sha256.Sum256([]byte(key))), ".gitignore")
 }
 
-// watch probes the lock, and returns its holder as soon as the file changes or appears, or "" if that does not
-// happen within d. It counts polls rather than elapsed time, so a file server outage does not count toward d.
+// watch asks the lock's holder to touch the lock file, and polls that file. It returns a description of the holder as
+// soon as the file changes or appears, or "" if that does not happen within d. It counts polls rather than elapsed
+// time, so a file server outage does not count toward d.
 func (l *Lock) watch(ctx context.Context, d time.Duration) (holder string, err error) {
 	defer func() { _ = l.remove(l.probePath()) }() // if this fails, the holder removes the probe on release
 	last, err := l.read()
@@ -167,8 +169,8 @@ func (l *Lock) Holder(ctx context.Context) string {
 	}
 }
 
-// Acquire takes the lock once it and its predecessors' locks are free or stale. It calls waiting whenever it sees a
-// live holder.
+// Acquire waits until this lock and those of the job's predecessors are free or stale, and then takes this lock. It
+// calls the `waiting` callback whenever it sees a live holder.
 func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
 	for locks := l.contested(); ; {
 		holder, err := watchAll(ctx, locks, staleAfter)
@@ -194,12 +196,13 @@ func (l *Lock) Acquire(ctx context.Context, waiting func(holder string)) error {
 	}
 }
 
-// Hold keeps an acquired lock until ctx ends, and then releases it. It returns the first error in reading or
-// updating the lock file.
+// Hold keeps an acquired lock until ctx ends, and then releases it. It returns the first error in reading or updating
+// the lock file.
 //
-// A holder may have been replaced if it was frozen or cut off from the file server, finds another attempt's file, or
-// cannot answer a probe. Only the control plane knows for sure, so if the lease is in doubt, Hold calls suspend.
-// suspend must pause the job, and return when the lease is renewed or ctx ends.
+// Another attempt may have replaced this one in three cases: this host was frozen or cut off from the file server, the
+// lock file names another attempt, or this attempt cannot answer a probe. Only the control plane knows for sure. So if
+// inDoubt also reports that the lease renewal is overdue, Hold calls the suspend callback. That must pause the job, and
+// return when the lease is renewed or ctx ends.
 func (l *Lock) Hold(ctx context.Context, inDoubt func() bool, suspend func(why string)) (failure error) {
 	for checked := l.now(); retry.Sleep(ctx, touchInterval) == nil; {
 		l.refresh()

@@ -1,7 +1,8 @@
-// Package grantqueue starts granted jobs as slots become free; see [entropy.Grant].
+// Package grantqueue starts granted jobs, which need no ACK, as slots become free; see [entropy.Grant]. Grants that
+// share a number of slots form a pool.
 //
-// Each grant is either started or returned to the control plane, never both. It is returned when it is recalled,
-// when its start deadline passes, or when the jobs ahead of it keep failing or run unexpectedly long.
+// Each grant is either started or returned to the control plane, never both. It is returned when the control plane asks
+// for it back, when its start deadline passes, or when the jobs ahead of it keep failing or run unexpectedly long.
 package grantqueue
 
 import (
@@ -19,7 +20,8 @@ const (
 	ReportInterval = 50 * time.Millisecond
 	// maxResultDelay limits how long results are batched while waiting grants keep the slots busy.
 	maxResultDelay = 100 * time.Millisecond
-	// After maxFailures consecutive failures, a pool starts nothing for failurePause, which also covers grants in transit.
+	// After maxFailures jobs in a row have failed, their pool starts nothing for failurePause. The pause also catches
+	// grants that were still on their way from the control plane.
 	maxFailures  = 3
 	failurePause = 250 * time.Millisecond
 	// A pool has stalled if no job has started for minStall plus three times its average run time.
@@ -39,7 +41,8 @@ type Item[T any] struct {
 	JobID   entropy.JobID        `json:"job_id"`
 }
 
-// Order adds the grants of one claim to a queue, or recalls all that wait. The zero value does neither.
+// Order is a change to a queue. It adds the granted jobs from one claim, or with Recall gives up all those that have
+// not started. The zero value does neither.
 type Order[T any] struct {
 	Items  []Item[T] `json:"items,omitempty"`
 	Recall bool      `json:"recall,omitempty"`
@@ -203,8 +206,9 @@ func (q *Queue[T]) Recall() {
 // Sync waits until any starts in progress have been written to the spool.
 func (q *Queue[T]) Sync() { q.Done() }
 
-// Gather waits for results to accumulate, so that they share a flush and a commit. It returns when half of the
-// waiting grants have started, which leaves time to claim more, or immediately if none are waiting.
+// Gather waits for results to accumulate, so that they share one disk flush on the worker and one commit on the control
+// plane. It returns when half of the waiting jobs have started, which leaves time to claim more, or after
+// maxResultDelay. It returns immediately if no jobs are waiting.
 func (q *Queue[T]) Gather(ctx context.Context) {
 	gathered := make(chan struct{})
 	q.mu.Lock()

@@ -1,5 +1,5 @@
-// Package jobcopy defines the workspace files in which the agent and the supervisor share the state of a batch job's
-// copy of a shipped directory. Package shipped describes how such copies are merged.
+// Package jobcopy defines files that the agent and the supervisor exchange through a batch job's workspace. They
+// describe the job's private copy of the submitter's directory. Package shipped explains how such copies are merged.
 package jobcopy
 
 import (

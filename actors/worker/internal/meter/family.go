@@ -63,7 +63,9 @@ func hasMemory(fs *procFS, pid int) bool {
 	return ok && p.resident > 0
 }
 
-// keepCounters keeps the counters of an ended process, unless an ancestor has inherited them.
+// keepCounters adds the resource use of an ended process to f.dropped, so that the job's total still includes it. That
+// is not needed if an ancestor in the job has reaped the process, because the kernel then adds the use to the
+// ancestor's counters.
 func (f *family) keepCounters(p process, gone map[int]process) {
 	ancestor := p.parent
 	for n := 0; n < len(gone) && gone[ancestor].pid != 0; n++ {
@@ -77,9 +79,10 @@ func (f *family) keepCounters(p process, gone map[int]process) {
 	}
 }
 
-// readMemory returns the family's memory, and how many bytes of mappings a full reading has to walk. Forked processes
-// share pages, so their resident sizes cannot be added. Proportional set sizes can, but are costly to read. They are
-// reread only after a change, and only if the given pause has elapsed since the last reading.
+// readMemory returns the memory use of the job's processes in bytes, or 0 if it is unknown. Forked processes share
+// pages, so their resident sizes cannot be added. Proportional set sizes can, but the kernel must walk all mapped pages
+// to compute them. They are therefore reread only after a change, and only if the given pause has elapsed since the
+// last reading. The second result estimates the cost of such a reading, as the number of bytes to walk.
 func (f *family) readMemory(fs *procFS, job Job, now time.Time, pause time.Duration) (memory, walked int64) {
 	var largest, layout int64
 	for _, p := range f.processes {

@@ -33,12 +33,13 @@ const (
 	activeCPU     = 0.03      // cores
 	activeRead    = 128 << 10 // bytes per second; each start of a program reads several KiB
 	activeWritten = 256       // bytes per second
-	// burst is the allowance for short spikes above these rates, in seconds' worth of the rate.
+	// burst tolerates short spikes. A job counts as active only once its use beyond a rate adds up to more than this
+	// many seconds of use at that rate.
 	burst = 2
 )
 
-// threshold detects use above a rate with a leaky bucket. CPU time advances in coarse ticks, so a plain comparison
-// would mistake light polling for activity.
+// threshold is a leaky bucket that detects when resource use exceeds a rate. CPU time advances in coarse ticks, so
+// comparing each sample with the rate would mistake light polling for activity.
 type threshold float64
 
 func (t *threshold) exceeded(used, rate float64, elapsed time.Duration) bool {
@@ -173,7 +174,7 @@ func (m *Meter) Summarize(u *entropy.Usage, now time.Time) {
 	defer m.mu.Unlock()
 	used := m.reaped
 	used.add(m.last.dropped)
-	if m.total.cpu() > used.cpu() { // as for a container, whose processes another program reaps
+	if m.total.cpu() > used.cpu() { // this happens for a container, whose processes the supervisor does not reap
 		used = m.total
 	}
 	u.UserCPU, u.SystemCPU = entropy.Duration(used.user), entropy.Duration(used.system)

@@ -34,8 +34,8 @@ type Sampler struct {
 	walked  int64       // see family.readMemory
 }
 
-// Roots finds the job of a process that cannot be identified through its parent, because the parent belongs to no job.
-// It returns the job's meter, or nil.
+// Roots finds the job of a process whose parent belongs to no job, such as a job's first process. It returns the job's
+// meter, or nil.
 type Roots func(pid, parent int) *Meter
 
 // Owner returns the meter of the job that a process belonged to in the last sampling round, or nil.

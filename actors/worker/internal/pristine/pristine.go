@@ -30,8 +30,8 @@ func statusOf(dir string) (status, bool) {
 	return status{st.Ino, int(st.Mode), st.Uid, st.Gid, st.Mtim, st.Ctim}, err == nil
 }
 
-// Precise reports whether every change on dir's file system produces a new ctime, as on most since Linux 6.13.
-// Elsewhere, changes within one clock tick get the same time. No other process may be using dir.
+// Precise reports whether every change on dir's file system produces a new ctime. That is true of most file systems
+// since Linux 6.13. On others, changes within one clock tick get the same time. No other process may be using dir.
 func Precise(dir string) bool {
 	const tries, belowTick = 8, 500 * time.Microsecond
 	last, ok := statusOf(dir)
@@ -47,8 +47,8 @@ func Precise(dir string) bool {
 	return ok && quick && runtime.GOOS == "linux"
 }
 
-// New records the state of a directory that should have the given, small number of entries.
-// precise is the result of [Precise].
+// New records the current state of a directory, and the number of entries that it should have, which must be small.
+// Pass the result of [Precise] as the last argument.
 func New(dir string, entries int, precise bool) Mark {
 	m := Mark{entries: entries, precise: precise}
 	m.status, _ = statusOf(dir)
@@ -58,8 +58,8 @@ func New(dir string, entries int, precise bool) Mark {
 	return m
 }
 
-// Moved updates the mark of a directory that the caller has renamed. It reports whether its entries,
-// mode and owner are as before.
+// Moved updates the recorded state after the caller has renamed the directory, which changes its ctime. It reports
+// whether the directory's entries, mode and owner are unchanged.
 func (m *Mark) Moved(dir string) bool {
 	now, ok := statusOf(dir)
 	m.status.changed = now.changed

@@ -36,8 +36,8 @@ func (l Ledger) Open(rank int) (settle func(), err error) {
 	return func() { _ = os.Remove(f.Name()) }, f.Close() // a leftover record only causes one extra connection check
 }
 
-// Unsettled returns the ranks of the members with commands that are not known to have ended by themselves. If the job
-// has deleted the ledger, it returns all ranks except 0.
+// Unsettled returns the ranks of the members on which a remote command may still be running, or may have been killed.
+// If the job has deleted the ledger, it returns all ranks except 0.
 func (l Ledger) Unsettled(members int) (ranks []int) {
 	entries, err := os.ReadDir(string(l))
 	for rank := 1; rank < members; rank++ {
@@ -75,7 +75,7 @@ func (l Ledger) MarkStopping() { l.mark("stopping") }
 func (l Ledger) Stopping() bool { return l.has("stopping") }
 
 func (l Ledger) mark(name string) {
-	_ = os.Mkdir(string(l)+"/"+name, 0o700) // the mark may exist already; if this fails, the command's open record still counts
+	_ = os.Mkdir(string(l)+"/"+name, 0o700) // it may exist already; after another error, the command's open-RANK-* file still counts
 }
 
 func (l Ledger) has(name string) bool {

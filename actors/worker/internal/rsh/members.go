@@ -20,7 +20,8 @@ type Members struct {
 	Ask func(rank int, command string, stdout io.Writer) error
 }
 
-// nameQueries lists the shell commands that print a host's names, which other hosts may not know. The second may wait for DNS.
+// nameQueries lists shell commands that make a host print its own names, which other hosts may not know. They are tried
+// in order, because the second may have to wait for DNS.
 var nameQueries = []string{"command -p uname -n", "command -p hostname -f; command -p hostname -I"}
 
 // find returns the rank of the member with the given host name or address.

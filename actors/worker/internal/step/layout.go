@@ -131,8 +131,9 @@ func (s slots) lock(command int, kind int16, start, length int64) error {
 	}
 }
 
-// take reserves up to n CPUs or GPUs by locking one byte for each in the range with the given index. The range is total
-// bytes long. It returns the locked positions, and whether it got all n.
+// take reserves up to n of a node's CPUs or GPUs, out of the given total. Each is one byte of the slots file, in the
+// byte range that index selects, and is reserved by locking that byte. It returns the positions that it locked, and
+// whether it got all n.
 func (s slots) take(index, n, total int) (taken []int, ok bool) {
 	first := int64(index+1) * slotRange
 	for i := 0; i < total && len(taken) < n; i++ {

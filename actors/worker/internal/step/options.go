@@ -30,8 +30,8 @@ func inheritedOptions() slurm.Options {
 	return o
 }
 
-// ignoredVariables are the input variables of Slurm's srun that have no effect here, without those
-// that sbatch sets to describe the job.
+// ignoredVariables lists the environment variables that Slurm's srun reads but this srun ignores, so that users can be
+// warned. It omits those that sbatch sets to describe the job.
 const ignoredVariables = `SLURM_ACCTG_FREQ SLURM_BCAST SLURM_COMPRESS SLURM_CONSTRAINT SLURM_CONTAINER SLURM_CORE_SPEC SLURM_CPU_BIND
 	SLURM_CPU_FREQ_REQ SLURM_DISABLE_STATUS SLURM_DIST_PLANESIZE SLURM_EPILOG SLURM_EXIT_ERROR SLURM_EXIT_IMMEDIATE SLURM_GPU_FREQ SLURM_GRES
 	SLURM_GRES_FLAGS SLURM_HINT SLURM_HOSTFILE SLURM_IMMEDIATE SLURM_MEM_BIND SLURM_NETWORK SLURM_NO_KILL SLURM_PROFILE SLURM_PROLOG

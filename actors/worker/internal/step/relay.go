@@ -12,9 +12,10 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 )
 
-// Only the first node can requeue the job, and the others cannot connect to it. So srun keeps a
-// shell on each node of its step, which exits when scontrol opens the FIFO there. srun then records
-// the request on the first node, and confirms it. The shell ends with srun's connection.
+// Only the job's first node can requeue it, and the other nodes cannot connect to that one. To relay their requests,
+// srun runs relayListen on each of the step's other nodes. That shell blocks on a FIFO, and exits when "scontrol
+// requeue" opens the FIFO. Seeing it exit, srun records the request on the first node and runs relayConfirm to tell
+// scontrol. A shell that is still waiting ends with srun's connection.
 const (
 	relayListen  = `echo; : <"$` + EnvDir + `/relay"`
 	relayConfirm = `: >"$` + EnvDir + `/requeue"`
@@ -24,7 +25,8 @@ const (
 )
 
 // relayRequeues relays requeue requests from the other nodes that have tasks, until the process exits. The returned
-// function waits until it has connected to them, because a node logs an aborted handshake.
+// function waits until the connections to those nodes are established. Call it before exiting, or a node may log an
+// aborted handshake.
 func (j *Job) relayRequeues(tasks []*task) (wait func()) {
 	var connecting sync.WaitGroup
 	served := map[int]bool{j.Rank: true}

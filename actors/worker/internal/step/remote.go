@@ -136,8 +136,8 @@ func (j *Job) becomeTask() error {
 	return fmt.Errorf("execute %s: %w", path, syscall.Exec(path, t.Argv, j.environment(&t)))
 }
 
-// RemoteShell returns a command that takes the arguments of ssh, and passes on its environment as
-// srun does. Under Slurm, mpirun starts its daemons with srun.
+// RemoteShell returns the command that mpirun uses in place of ssh. Unlike ssh, it passes its environment to the remote
+// command. That matches Slurm, where mpirun starts its daemons with srun.
 func (j *Job) RemoteShell() []string { return []string{j.Bin() + "/srun", shellArgument} }
 
 func (j *Job) remoteShell(args []string) (int, error) {

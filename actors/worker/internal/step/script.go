@@ -13,8 +13,8 @@ import (
 // scriptArgument makes srun exec the job's script.
 const scriptArgument = "--batch-script"
 
-// Propagating returns a command that applies the variables of package propagate, and then execs argv.
-// /bin/sh cannot do that: dash drops exported functions, such as module.
+// Propagating wraps argv in a command that first applies the umask and stack limit from the environment; see package
+// propagate. The wrapper cannot be /bin/sh, because dash drops exported shell functions such as "module".
 func (j *Job) Propagating(argv []string) []string {
 	return append([]string{j.Bin() + "/srun", scriptArgument}, argv...)
 }

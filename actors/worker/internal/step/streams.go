@@ -134,8 +134,9 @@ func (s *streams) output(t *task, tasks int, pattern string, usual *os.File) (*o
 	return f, err
 }
 
-// keepOldOutput renames an existing output file so that it is not overwritten, if it is named after the job's number
-// but predates the job's first start.
+// keepOldOutput renames an existing output file so that it is not overwritten. It does so only if the file's name
+// contains this job's number although the file predates the job's first start, which means that another job with the
+// same number wrote it.
 func (j *Job) keepOldOutput(pattern, name string) error {
 	info, err := os.Lstat(name)
 	if err != nil || os.Getenv("SLURM_RESTART_COUNT") != "" || !slurm.NamesOneJob(pattern, os.Getenv("SLURM_ARRAY_TASK_ID") != "") {

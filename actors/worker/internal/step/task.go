@@ -43,7 +43,7 @@ const (
 	outputWait = 2 * time.Second
 )
 
-// start starts a task, and sends its exit status on the channel ends when it exits.
+// start starts a task. When the task exits, its exit status is sent on the given channel.
 func (j *Job) start(t *task, ends chan<- end) {
 	finish := func(code int, err error) {
 		t.done()
