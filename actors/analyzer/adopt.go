@@ -52,9 +52,9 @@ func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
 	s.stalls, s.needs, s.members = nil, nil, nil
 }
 
-// adoptAbsences accepts missing events as normal. It ends the waits that raised an alarm in the given series or, if
-// that is a kind-wide series, in the series of all the kind's entities. Their gaps are relearned, starting from one
-// case that ended at that step.
+// adoptAbsences accepts missing events as normal. It applies to the given series or, if that is a kind-wide series, to
+// the series of all the kind's entities. In each series where a missing event raised an alarm, it stops waiting and
+// discards the learned gaps between events. Relearning starts from a count of one case that ended at this step.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
 	for _, s := range a.series.NewestFirst() {
@@ -83,7 +83,8 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	}
 }
 
-// adoptWays accepts as normal any number of occurrences of step in a case, and every oddity reported for step.
+// adoptWays accepts as normal any number of occurrences of step in a case. It also accepts each unusual pattern (see
+// oddID) whose last alarm named step.
 func (a *Analyzer) adoptWays(k *kind, step string, at time.Time) {
 	for id, way := range k.odds {
 		if way.step == step {

@@ -54,19 +54,19 @@ type kind struct {
 	model   *sequence.Model
 	drift   *sequence.Drift
 	cases   int           // number of ended cases
-	ordered int           // ended cases included in the test for order drift
-	refs    [1024]caseRef // the most recent cases in that test
+	ordered int           // number of ended cases that were passed to drift
+	refs    [1024]caseRef // ring buffer of the newest cases passed to drift
 	counts  sequence.Counts
 	novelty novelty
-	warmUp  []sequence.CaseSurprise // scores that norm has not learned yet
+	warmUp  []sequence.CaseSurprise // the first case scores, collected for norm to learn in one batch
 	ways    map[wayID]*way
 	normal  map[sequence.Symbol]bool // adopted steps, which may occur any number of times in a case
 	last    changed
 	norm    sequence.Norm    // distribution of its cases' scores
 	odd     uint32           // one bit per recent case, set if the case was unusual
-	odds    map[oddID]oddWay // the oddities seen in its cases
+	odds    map[oddID]oddWay // the respects in which its cases have been unusual
 
-	underway []*openCase // cases not yet compared with their goal, oldest first
+	underway []*openCase // cases that checkGoals has yet to check, oldest first
 }
 
 // New returns an empty Analyzer.
@@ -117,8 +117,9 @@ func (a *Analyzer) Health() Health {
 	return h
 }
 
-// Observe processes one event and returns how surprising it is, given the earlier ones. now is the watermark of
-// its source; an event more than Config.Skew after now is ignored. Deviations are buffered until Advance or Found.
+// Observe processes one event and returns how surprising it is, given the earlier ones. The now argument is the current
+// time by the clock of the event's source; an event more than Config.Skew after it is ignored. Deviations are buffered
+// until Advance or Found.
 func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	var r Reading
 	if o.Key != "" && a.keys.seen(o.Key) {
@@ -168,7 +169,8 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	case o.Alone:
 	case o.Case != "":
 		a.follow(&o, class, own, all, &r)
-		// Entropy's own jobs report their durations in other series, and most other entities have only one case, so both are skipped.
+		// Test the duration that follow inferred from the previous step, unless the event is Entropy's own (other
+		// series have those durations) or this is the series' first duration (most entities never have a second).
 		if o.Timed && !stated && !cut && o.Source != ownSource && own.within > 0 {
 			a.run(&o, own, false)
 		}
@@ -234,8 +236,9 @@ func (a *Analyzer) recordTest(channel string, p float64) {
 // name returns the entity that a series is reported as.
 func (s *series) name() string { return s.label }
 
-// duration learns a step's duration and returns its surprisal in bits. The kind's window counts each entity once,
-// so that neither differences between entities nor one busy entity looks like a change.
+// duration learns a step's duration and returns its surprisal in bits. The duration goes into the entity's own series
+// and into the kind-wide series. Each test window of the kind-wide series takes only one duration per entity, so that
+// neither differences between entities nor one busy entity looks like a change.
 func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 	bucket := sketch.Bucket(o.Latency)
 	own.trace.Add(o.At, float64(max(0, o.Latency))/float64(time.Millisecond))
@@ -255,9 +258,9 @@ func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 	return bits
 }
 
-// Advance moves every source's clock to now, the stream's watermark, and processes the waits that have expired. It
-// returns the deviations found since the last call, the most surprising first. For a lagging source, pass the
-// source's time instead of wall-clock time, so that the lag does not make events look late.
+// Advance moves every source's clock to now, the time up to which events have been delivered, and handles the expected
+// events that are overdue by then. It returns the deviations found since the last call, the most surprising first. For
+// a lagging source, pass the source's time instead of wall-clock time, so that the lag does not make events look late.
 func (a *Analyzer) Advance(now time.Time) []Deviation {
 	for w := a.waits.first(now); w != nil; w = a.waits.first(now) {
 		a.overdue(w)

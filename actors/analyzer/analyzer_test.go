@@ -214,7 +214,7 @@ func TestVanishedAndUnseen(t *testing.T) {
 		t.Fatalf("missing: %+v", found)
 	}
 	at = at.Add(time.Hour)
-	certain := slices.DeleteFunc(a.Advance(at), func(d Deviation) bool { return d.Step == "pick" }) // no case has begun either
+	certain := slices.DeleteFunc(a.Advance(at), func(d Deviation) bool { return d.Step == "pick" }) // ignore the report that no new case began
 	if len(certain) != 1 || certain[0].Channel != Missing || !certain[0].Bounded {
 		t.Errorf("an hour later it is not certain: %+v", certain)
 	}

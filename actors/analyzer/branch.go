@@ -19,8 +19,8 @@ type branch struct {
 	gaps baseline.Gaps
 }
 
-// The maximum number of successors with their own gaps; the rest use the combined gaps. The limit per entity is
-// low because there are many entities.
+// These constants limit how many successors of a step get a separate distribution of gaps. Further successors use the
+// distribution over all successors. The limit is lower for an entity than for a kind, because there are many entities.
 const (
 	maxBranches     = 4
 	maxKindBranches = 32
@@ -78,17 +78,19 @@ func (s *series) gapsTo(step string) *baseline.Gaps {
 // at which an event is late.
 const leastShare = 0.001
 
-// branchYoung is the number of gaps to a successor that an entity needs before it stops using its kind's. Estimating
-// a 99th percentile takes a hundred samples.
+// branchYoung is the number of gaps to a successor that an entity must have seen to rely on them alone. Until then,
+// they are mixed with the gaps of its whole kind. Estimating a 99th percentile takes a hundred samples.
 const branchYoung = 100
 
-// mixID is the cache key of a mixed expectation. It identifies a step of an entity or a kind, and the steps before it.
+// mixID is the key under which branched caches an expected gap. It consists of the series of a case's last step and the
+// case's most recent steps, which determine the likely successors.
 type mixID struct {
 	level   *series
 	context sequence.Context
 }
 
-// mixed is a cached expectation and the number of cases that may still reuse it, initially 2% of its sample size.
+// mixed is an expected gap that branched has cached. It is recomputed after a limited number of uses: 2% of its sample
+// size, and at most 1,000.
 type mixed struct {
 	expect baseline.Expectation
 	uses   int
@@ -118,10 +120,12 @@ func (a *Analyzer) branched(c *openCase, level, all *series, e baseline.Expectat
 	return e
 }
 
-// branch returns the possible next steps of a case, each with its gaps. It uses the entity's gaps or, while those
-// are few, an even mix with its kind's, in which the longer tail dominates. Successors that are not tracked
-// separately use the combined gaps of level. It returns nil if there is only one successor or no order model. The
-// result is valid until the next call.
+// branch returns the possible next steps of a case, each with its probability and the distribution of the gap before
+// it. It returns nil if there is only one successor or no order model. The result is valid until the next call.
+//
+// The gaps come from the series in level. While that series has few gaps for a successor, they are mixed evenly with
+// those of the kind-wide series (all), so the longer of the two tails sets the deadline. A successor that is not
+// tracked separately uses level's gaps over all successors.
 func (a *Analyzer) branch(c *openCase, level, all *series) []baseline.Part {
 	k := a.kinds[c.class]
 	if k == nil || level.then == nil || len(level.then.each) == 0 {

@@ -33,16 +33,16 @@ type openCase struct {
 	novel      bool              // it had a rare step, so it is not judged as a whole
 	serial     int               // its number among the cases of its kind, from 1
 	listed     bool              // it raised an alarm for a rare step
-	siblings   int               // cases of its entity, estimated from its commonest step
+	siblings   int               // estimated number of cases that its entity has had
 	lacking    *Ended            // set if it was reported for steps missing at its end
 	retracted  int               // number of such reports that were retracted
 	set        uint64            // the hash of its steps, whatever their order; see mark
-	resumed    bool              // it continued after it was complete
+	resumed    bool              // it continued after a set of steps with which cases commonly end
 	mixed      bool              // its steps are of several kinds, whose symbols differ
 	fresh      bool              // its newest step came for the first time
-	loose      bool              // the order of its two newest steps means nothing
+	loose      bool              // its two newest steps may occur in either order
 	overlapped bool              // a step began before the previous one ended
-	fanned     bool              // it overlapped and includes a parallel step
+	fanned     bool              // it has overlapping steps, and a step with no fixed position
 	wait       wait
 	surprise
 }
@@ -176,9 +176,9 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 	}
 }
 
-// shouldLearnGap reports whether to learn a gap that ended in stage st. Gaps that ended before the final stage,
-// "certain", are learned, since every distribution has occasional late values. Longer gaps are learned only after they
-// have persisted for Config.Adopt.
+// shouldLearnGap reports whether to learn the gap before an event that has just arrived; st says how overdue the event
+// was. A moderately late event is learned, since every distribution has occasional late values. An event too late to be
+// chance (the stage "certain") is learned only once such delays have persisted for Config.Adopt.
 func (a *Analyzer) shouldLearnGap(s *series, st stage, at time.Time) bool {
 	if st != certain {
 		s.repeats, s.absent = 0, time.Time{}
@@ -187,8 +187,9 @@ func (a *Analyzer) shouldLearnGap(s *series, st stage, at time.Time) bool {
 	return at.Sub(s.absent) >= a.config.Adopt
 }
 
-// expect arms the wait for a case's next step. It uses the entity's gaps if there are enough, and otherwise its
-// kind's. If there are several successors, it uses those that are likely in this case.
+// expect sets the deadline for a case's next step. It derives the deadline from the entity's past gaps between steps if
+// there are enough, and otherwise from those of the entity's kind. If several steps may follow, it considers those that
+// are likely in this case.
 func (a *Analyzer) expect(c *openCase, own, all *series, at time.Time) {
 	w := &c.wait
 	w.since, w.series, w.stage, w.reported, w.alarmed = at, own, idle, idle, false
@@ -234,7 +235,7 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 		return
 	}
 	if o.At.Equal(own.latest) { // simultaneous events are one occurrence
-		o.Timed = o.Timed || !o.Valued // with a gap of 0, unless they are readings
+		o.Timed = o.Timed || !o.Valued // count a duration of 0, except for numeric readings
 		return
 	}
 	w, isRun := &own.wait, o.Timed || o.Outcome != ""
@@ -290,9 +291,9 @@ func (w *wait) gap() time.Duration {
 // lateAfter returns the delay after which an event is late.
 func (a *Analyzer) lateAfter(e baseline.Expectation) time.Duration { return min(e.Late, e.Missing) }
 
-// overdue advances an expired wait to its next stage. The late and missing stages follow from the series' gaps and
-// are false positives about once in 1,000 runs. The certain stage begins when the delay is improbable enough for an
-// alarm.
+// overdue handles a wait whose deadline has passed, by moving it to its next stage: late, then missing, then certain.
+// The deadlines for late and missing come from the series' past gaps, and about one normal event in 1,000 exceeds them.
+// The stage "certain" begins when the delay is improbable enough for an alarm.
 func (a *Analyzer) overdue(w *wait) {
 	if a.moveToNextSource(w) || a.postpone(w) {
 		return
@@ -380,14 +381,15 @@ func (a *Analyzer) certainAt(w *wait) time.Time {
 // maxWaitFactor caps the time until the certain stage, as a multiple of the 99th-percentile gap.
 const maxWaitFactor = 50
 
-// caseShare is the largest fraction of cases that may end at a step for a missing successor to raise an alarm.
+// caseShare restricts alarms about a case's next step. A missing next step raises an alarm only if at most this
+// fraction of cases normally end at the current step.
 const caseShare = 0.001
 
 // reportAbsent reports a late or missing event.
 func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	p, limit := w.expect.Surprise(w.gap()), a.chance(w)
 	if w.of != nil {
-		limit = caseShare // limits the fraction of cases that end here; at the certain stage the tail already meets chance
+		limit = caseShare // p includes the cases that normally end here; certainAt has already tested the delay
 	}
 	d := Deviation{
 		Entity: w.series.name(), Step: w.series.step, Channel: channel, At: w.due, From: w.since, To: w.due,
@@ -398,7 +400,7 @@ func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	}
 	tells := w.series.crowd.shouldReport(w.due, d.Bounded)
 	if d.Bounded && w.of != nil && w.series.crowd.alarms > smallCrowd {
-		d.Bounded = false // a single alarm represents all these cases
+		d.Bounded = false // too many cases are overdue for each to raise its own alarm
 		if !w.running() {
 			a.jam(w, &d)
 		}
@@ -430,8 +432,8 @@ func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	a.found = append(a.found, d)
 }
 
-// running reports whether the wait is for the end of one of Entropy's own jobs. An overdue job is reported to users as
-// "stuck" by the peer comparison, which also sees the job's progress.
+// running reports whether the wait is for the end of one of Entropy's own jobs. Such waits need no alarm from the
+// analyzer: package peers, which also sees a job's progress, reports overdue jobs to users as "stuck".
 func (w *wait) running() bool {
 	return w.source == ownSource && w.of.class == "jobs" && (w.series.step == "started" || w.series.step == "reattached")
 }

@@ -18,7 +18,7 @@ import (
 // facts is an alarm with the events that had arrived when it was raised.
 type facts struct {
 	Deviation
-	before, since []Observation // of its series, split at From
+	before, since []Observation // the events of its step before From, and from From to To
 	events        []Observation
 	cases         map[string][]string // the steps of all cases
 }
@@ -64,7 +64,7 @@ func failuresIn(all []Observation) int {
 	return countIf(all, func(o Observation) bool { return o.Outcome != "ok" })
 }
 
-// roughly is a duration that an alarm may misstate by a bucket or two of its histogram.
+// roughly marks an expected duration that an alarm need only match approximately, because it comes from a histogram.
 type roughly time.Duration
 
 func quantileOf(all []Observation, q float64) roughly {
@@ -72,7 +72,7 @@ func quantileOf(all []Observation, q float64) roughly {
 	return roughly(sorted[int(math.Ceil(q*float64(len(all))))-1].Latency)
 }
 
-// minute is a time of day, which an alarm may interpolate between two runs.
+// minute marks an expected time of day, in minutes. An alarm may be slightly off, because it interpolates between runs.
 type minute int
 
 func timeOfDay(all []Observation, q float64) minute {
@@ -84,7 +84,7 @@ func timeOfDay(all []Observation, q float64) minute {
 	return minutes[int(q*float64(len(all)))]
 }
 
-// estimate is a percentage that an alarm takes from a sample.
+// estimate marks an expected percentage that an alarm need only match approximately, because it comes from a sample.
 type estimate float64
 
 // shareOf returns how often one step is followed by another.
@@ -134,7 +134,8 @@ const (
 	claimGap    = 20 * time.Second
 )
 
-// sentences maps each sentence, with # for its variable parts, to their values according to the events.
+// sentences maps each template of an alarm's explanation, with # for its variable parts, to a function that computes
+// the correct values of those parts from the events.
 var sentences = map[string]func(f *facts, said []string) []any{
 	"# runs in a row did not end well since #; all # before succeeded": func(f *facts, said []string) []any {
 		return []any{failuresIn(f.since) == len(f.since) && agrees(said[0], len(f.since)), f.since[0].At, failuresIn(f.before) == 0 && agrees(said[2], len(f.before))}
@@ -255,7 +256,7 @@ func faultyCases(r *rand.Rand, fault int) (all []Observation) {
 	return all
 }
 
-// driftCase is the first case of driftingCases that prefers another branch.
+// driftCase is the number of the case from which driftingCases mostly uses the step "write" instead of "read".
 const driftCase = 600
 
 func driftingCases(r *rand.Rand) (all []Observation) {

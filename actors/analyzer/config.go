@@ -23,15 +23,17 @@ type Config struct {
 	Discovery detect.DiscoveryConfig // the bound on false alarms
 }
 
-// windows returns the false alarm limit for window tests, which get half of the false alarms allowed.
+// windows returns the false alarm limits for tests of whole windows of observations. These tests get half of the
+// configured false alarm budget.
 func (c Config) windows() detect.DiscoveryConfig {
 	d := c.Discovery.WithDefaults()
 	d.FalseAlarms /= 2
 	return d
 }
 
-// singles returns the bound for tests of single events and whole cases: the other half of the false alarms. It also
-// halves the false discovery rate, because a fitted tail is less reliable than a window test.
+// singles returns the false alarm limits for tests of single events and whole cases. These tests get the half of the
+// false alarm budget that window tests do not use. Their false discovery rate is halved too, because their p-values
+// come from a fitted tail, which is less reliable than a window test.
 func (c Config) singles() detect.DiscoveryConfig {
 	d := c.windows()
 	d.Q /= 2

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// crowd counts a series' late and missing events per hour, to limit reports. Few occur by chance. A large number
-// has a common cause, such as a long queue, so individual reports add nothing.
+// crowd counts a series' late and missing events per hour, to limit how many are reported. Only a few events an hour
+// are late by chance. If many are, they have a common cause, such as a long queue, and reporting each adds nothing.
 type crowd struct {
 	hour   int64 // since 1970
 	alarms uint32
 	others uint32 // events that are not alarms
 }
 
-// The number of non-alarms and alarms that are reported individually per hour.
+// Each hour, up to smallCrowd events that are not alarms, and up to alarmsCrowd alarms, are reported individually.
 const (
 	smallCrowd  = 16
 	alarmsCrowd = 256

@@ -13,8 +13,9 @@ import (
 // maxScheduledPerDay is the highest rate, in runs per day, at which a recurring event gets a calendar.
 const maxScheduledPerDay = 6
 
-// expectNextRun records a run in the series' calendar and returns the expected gap until the next. It uses the learned gaps,
-// or the calendar if that gives an earlier deadline, as for a weekday job whose usual gaps include the weekend.
+// expectNextRun records a run in the series' calendar and returns the expected gap until the next run. The expectation
+// comes from the learned gaps or from the calendar, whichever gives the earlier deadline. For example, the gaps of a
+// weekday job include weekends, so only the calendar notices promptly that Tuesday's run is missing.
 func (a *Analyzer) expectNextRun(s *series, at time.Time) (baseline.Expectation, bool) {
 	e, ok := s.self.ExpectEarly(0)
 	if ok {
@@ -78,9 +79,9 @@ func dueWords(w *wait, zone *time.Location) string {
 		d.At.In(zone).Format("15:04 on Mon 2 Jan"), days, d.N, usual, w.due.In(zone).Format("15:04 on Mon 2 Jan"))
 }
 
-// Due returns the last run, the runs missed since, and the next run of each of the entity's series that has a learned
-// schedule. An empty entity selects all. The result has at most limit entries, sorted by due time. Due scans every
-// series.
+// Due lists the runs of an entity's steps that have a learned schedule. For each step, it returns the last run, the
+// runs missed since then, and the next run. An empty entity selects all entities. The result has at most limit entries,
+// sorted by due time. Due scans every series.
 func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.EntropyDue {
 	all := []entropy.EntropyDue{}
 	for _, s := range a.series.NewestFirst() {

@@ -45,7 +45,7 @@ func TestDueOnWorkdays(t *testing.T) {
 	zone := berlin(t)
 	a, r := New(Config{Zone: zone}), stat.NewRand(41)
 	start := time.Date(2026, 1, 5, 0, 0, 0, 0, zone)         // a Monday
-	all := daily(r, "report", start, 7*26, 540, 4, workdays) // 26 weeks, over 29 March
+	all := daily(r, "report", start, 7*26, 540, 4, workdays) // 26 weeks, including the clock change on 29 March
 	if found := feed(a, all); len(found) > 0 {
 		t.Fatalf("%d of %d runs: %+v", len(found), len(all), found[0])
 	}

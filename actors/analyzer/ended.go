@@ -16,7 +16,7 @@ type Ended struct {
 	At      time.Time `json:"at"`
 	How     string    `json:"how"`
 	Repeats int       `json:"repeats,omitempty"` // Deviation.Repeats, for a whole case or an episode
-	Why     string    `json:"why,omitempty"`     // the explanation of a streak, with its final count
+	Why     string    `json:"why,omitempty"`     // for consecutive faults, the explanation with their final count
 }
 
 // How a deviation ends.

@@ -2,8 +2,8 @@ package analyzer
 
 import "time"
 
-// episode is a lasting fault of one series in one channel. While it is open, the channel's
-// baseline learns nothing. The zero value is closed.
+// episode tracks a lasting fault of one series, from its alarm until its end. Each channel (category of deviation) has
+// its own episode, and learns nothing into its baseline while that episode is open. The zero value is closed.
 type episode struct {
 	opened      time.Time // when the alarm was raised; zero if closed
 	from        time.Time // time of the first faulty event
@@ -14,12 +14,13 @@ type episode struct {
 }
 
 const (
-	// recurrence is the longest interval between two episodes that counts as a pattern, which is then learned.
-	// It covers a weekly pattern, with a day to spare.
+	// recurrence is how soon an episode must follow the previous one to count as a recurring pattern. The events of a
+	// recurring episode are learned as normal. The value covers a weekly pattern, with a day to spare.
 	recurrence = 8 * 24 * time.Hour
 	// escalation is the factor by which an episode must get worse to raise another alarm.
 	escalation = 3
-	// adoptEvents is how many faulty events an episode needs, besides its age, to become normal.
+	// adoptEvents is how many faulty events an episode needs to become the new normal. The episode must also have
+	// lasted for Config.Adopt.
 	adoptEvents = 20
 )
 
@@ -72,8 +73,8 @@ func (a *Analyzer) outlasted(e *episode, at time.Time) bool {
 	return e.isOpen() && e.faulty >= adoptEvents && at.Sub(e.opened) >= a.config.Adopt
 }
 
-// finishStreaks ends the series' episodes that opened at or after since, and resets the streaks that have not raised
-// an alarm yet.
+// finishStreaks ends the series' episodes of consecutive faults, except those that opened earlier than the since
+// argument. It also resets the counts of consecutive faults, including those that have not raised an alarm yet.
 func (a *Analyzer) finishStreaks(s *series, since, at time.Time, how string) {
 	end := func(t *streak, channel string) {
 		if t.length = 0; !t.opened.Before(since) {
@@ -104,9 +105,9 @@ func (a *Analyzer) finishStreaks(s *series, since, at time.Time, how string) {
 	}
 }
 
-// chanceAfter returns the significance level for a series with n earlier observations. A new series cannot reach
-// small p-values, so it gets a fixed allowance on top of its daily false alarm budget: from n = 10 on, the terms
-// 100/n² add up to ten days' budget.
+// chanceAfter returns the significance level for a series with n earlier observations and perDay tests a day. A short
+// history cannot produce small p-values, so a new series gets a looser level: 100/n² times the daily false alarm
+// budget. The extra false alarms are bounded, because from n = 10 on these terms add up to ten days' budget.
 func (a *Analyzer) chanceAfter(n, perDay float64) float64 {
 	return max(a.chanceAt(perDay), a.chanceAt(n*n/100))
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 )
 
-// cadence tracks the recent gaps of a recurring series, to detect flapping and to tell a schedule from bursts.
+// cadence tracks the recent gaps between the events of a recurring series. It detects flapping (the events repeatedly
+// stop and resume), and distinguishes scheduled events from bursts of activity.
 type cadence struct {
 	gaps      [5]time.Duration // the latest normal gaps, in wall-clock time
 	n         int
@@ -49,7 +50,7 @@ func (c *cadence) came(w *wait, gap time.Duration, at time.Time) {
 	}
 }
 
-// watched notes a gap that raised no alarm.
+// watched adds a gap that raised no alarm to the span, longest and steady statistics.
 func (c *cadence) watched(gap time.Duration) {
 	if c.span, c.steady = c.span+gap, c.steady+gap; gap > c.longest {
 		c.longest, c.steady = gap, 0
@@ -68,8 +69,9 @@ const (
 	leastSchedule = 10 * time.Minute
 )
 
-// dependable reports whether a series can be expected to recur. People start runs in bursts and stop when they like,
-// so runs and bursts must first have gone on for much longer than they ever paused.
+// dependable reports whether a series is steady enough for its next event to be expected. People start runs in bursts
+// and stop when they like. A series of runs (isRun) or of bursty events therefore qualifies only after it has been
+// active for much longer than its longest pause.
 func (c *cadence) dependable(gaps *baseline.Gaps, e baseline.Expectation, isRun bool) bool {
 	const day = 24 * time.Hour
 	switch {

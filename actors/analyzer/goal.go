@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// goal learns the last step that 90% of the cases of an entity or kind reach. If cases start to end early at another
-// step, such as a new error, no next step is expected and none is reported missing. Only the comparison with the goal
-// shows that those cases no longer finish.
+// goal learns the step at which the cases of an entity or kind normally finish: the last step that 90% of them reach.
+// It detects cases that start to end early, for example at a new error step. Deadlines cannot detect that, because no
+// step has ever followed the new one, so none is expected or reported missing.
 type goal struct {
 	step  *series // the goal step's series, or nil; step.members is the streak of cases that ended without it
 	cases float32
@@ -17,7 +17,7 @@ type goal struct {
 // goalMemory is the number of cases at which the counts of a goal are halved.
 const goalMemory = 256
 
-// learn counts the steps of a case, and returns the last of them that is usual.
+// learn counts the steps of a case, and returns the last of them that occurs in at least 90% of the cases.
 func (g *goal) learn(steps []string) (last string) {
 	if g.cases >= goalMemory {
 		g.cases /= 2
@@ -39,8 +39,9 @@ func (g *goal) learn(steps []string) (last string) {
 	return last
 }
 
-// checkGoals compares a kind's closed or idle cases with their goals, in the order in which they began. It does not
-// wait for them to settle, which takes Config.Idle after a new step. A case that stays active for too long is skipped.
+// checkGoals checks whether a kind's closed or idle cases reached their usual final step (see goal). It takes the cases
+// in the order in which they began. It does not wait until an idle case counts as ended, because after an unfamiliar
+// step that takes all of Config.Idle. A case that stays active for too long is skipped.
 func (a *Analyzer) checkGoals(k *kind, at time.Time) {
 	for len(k.underway) > 0 {
 		c := k.underway[0]
@@ -69,7 +70,8 @@ func (k *kind) endedInOrder(c *openCase) bool {
 		!c.mixed && !c.overlapped && k.members[c.entity] == nil && len(c.steps) < maxSteps && !undecided(c.last.step)
 }
 
-// checkGoal compares a case with the goal of those that began with the same step.
+// checkGoal checks whether c reached the usual final step of the cases that begin with the same step as c. The first
+// argument is the series of that opening step.
 func (a *Analyzer) checkGoal(first *series, c *openCase, at time.Time) {
 	if first.goal == nil {
 		first.goal = &goal{had: make(map[string]float32)}
@@ -101,7 +103,7 @@ func (a *Analyzer) missedGoal(s *series, c *openCase, at time.Time) bool {
 	case !t.isOpen() && (muted || t.length > 0 && c.from.Sub(t.since) < time.Duration(t.length)*apart):
 		t.count(true, c.from)
 	default:
-		a.followMute(s, at) // normally the step's events trigger this call, but there are none
+		a.followMute(s, at) // Observe does this on each event of the step, but the step is not occurring
 		a.lacksMember(s, c, false, at)
 	}
 	return t.n() >= fewEvents && t.bad() <= t.n()/10

@@ -79,7 +79,7 @@ func oddOf(x *sequence.CaseSurprise) oddID {
 	return oddID{from: x.From, to: x.To}
 }
 
-// oddWay records when an oddity first occurred and how often.
+// oddWay records when a case was first unusual in one respect (see oddID), and how many cases have been since.
 type oddWay struct {
 	since  time.Time
 	times  int
@@ -91,9 +91,11 @@ type oddWay struct {
 const oddTimes = 20
 
 // judge compares an ended case with earlier ones on four scores: its most surprising transition, its most surprising
-// step count, the mean over all transitions, and its duration. Normal cases train the distribution of these scores.
-// An unusual case is not learned, and its transitions are unlearned, unless many recent cases were unusual or
-// adoptOdd accepts its oddity.
+// step count, the mean over all transitions, and its duration.
+//
+// Normal cases train the distribution of these scores. An unusual case does not, and its transitions are removed from
+// the order model again. It is learned like a normal case only if many recent cases were unusual, or if adoptOdd finds
+// that its pattern has become normal.
 func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	x := sequence.CaseSurprise{Order: c.most, From: c.after, To: c.then}
 	x.Events, x.Mean = len(c.steps), c.sum/float64(max(1, c.n))
@@ -106,7 +108,8 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 			x.Count = 0
 		}
 	}
-	// A rare step, or a model that knew almost nothing, explains high scores. Learning them would hide faults.
+	// A case scores high if it has a rare step, or if it began while the model knew almost nothing. Learning such
+	// scores as normal would hide later faults.
 	if c.novel || c.serial <= judgeCases {
 		k.model.LearnCounts(c.steps)
 		return
@@ -129,12 +132,12 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	k.learnScores(x)
 }
 
-// warmUpLimit is the p-value below which a case of the warm-up is taken for faulty.
+// warmUpLimit is the p-value below which learnScores treats one of a kind's first cases as faulty and does not learn it.
 const warmUpLimit = 1e-3
 
-// learnScores learns the scores of a case. Cases in the warm-up period are not tested, and learning a few faulty ones
-// would hide all later faults. Their scores are therefore learned in one batch, the least surprising first, and the
-// most surprising tenth only if they fit the others.
+// learnScores adds the scores of a case to the kind's distribution of normal scores. The first judgeNormal cases cannot be
+// tested, and learning a few faulty ones among them would hide all later faults. Their scores are therefore collected and
+// learned in one batch, the least surprising first. The most surprising tenth are learned only if they fit the others.
 func (k *kind) learnScores(x sequence.CaseSurprise) {
 	if k.norm.N() > 0 {
 		k.norm.Learn(x)
@@ -177,8 +180,8 @@ func (a *Analyzer) adoptOdd(k *kind, x *sequence.CaseSurprise, step string, at t
 	return way.times > oddTimes || at.Sub(way.since) >= a.config.Adopt
 }
 
-// testCase tests a case and returns whether it is unusual, raising an alarm if so. Earlier reports of its single
-// transitions were not alarms, because no false alarm limit covers them.
+// testCase tests a whole case and returns whether it is unusual, raising an alarm if so. reportTransition may already
+// have reported single transitions of the case. Those reports are not alarms, because no false alarm limit covers them.
 func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at time.Time) bool {
 	by, least := sequence.ByOrder, 1.0
 	for ch := sequence.ByOrder; ch <= sequence.ByTime; ch++ {
@@ -244,7 +247,8 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 // budget, and the other scores share the rest equally.
 var channelChances = [...]float64{sequence.ByOrder: 3.2, sequence.ByCount: 3.2, sequence.ByWhole: 3.2, sequence.ByTime: 16}
 
-// waited adds the gap before a case's next step. The gaps may be surprising together even if none is alone.
+// waited adds the gap between two steps of a case to the case's totals. Several gaps may be surprisingly long together
+// even if none is alone.
 func (s *surprise) waited(gaps *baseline.Gaps, gap time.Duration) {
 	if gaps == nil || gaps.Continued() < baseline.Young {
 		return

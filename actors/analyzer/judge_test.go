@@ -119,8 +119,7 @@ func TestOddCasesAreAdopted(t *testing.T) {
 	}
 }
 
-// proves E-4: a case none of whose steps is late, and that is slow at every one of them, is
-// reported when it ends.
+// proves E-4: a case that is somewhat slow at every step is reported when it ends, although no single step is late.
 func TestSlowAsAWhole(t *testing.T) {
 	a, r := New(Config{}), stat.NewRand(5)
 	at := monday

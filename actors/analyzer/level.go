@@ -10,7 +10,7 @@ type gauge struct {
 	episode
 	records
 
-	worst   float64 // the widening of the range that raised the last alarm
+	worst   float64 // factor by which the last alarm's value would widen the range
 	above   bool    // the last alarm was for a value above the range
 	outlier reading // the newest number outside the range
 
@@ -28,8 +28,8 @@ func (g *gauge) noteSide(at time.Time, x float64, e extent) {
 	}
 }
 
-// levels watches a numeric series with three gauges. While one has an open episode, the others neither test nor
-// learn.
+// levels checks a numeric series against its usual range in three ways, with one gauge for each. While one gauge has an
+// open alarm, the others neither test nor learn.
 type levels struct {
 	each  gauge // single numbers
 	mean  gauge // means of meanOf values, to detect a level shift smaller than the usual spikes
@@ -66,7 +66,8 @@ func (l *levels) openGauge() *gauge {
 	return nil
 }
 
-// level tests a value, and any mean that it completes. It reports whether it raised an alarm.
+// level tests x against the series' usual range. If x completes a block of meanOf values or starts a new hour, it also
+// tests the mean of the finished block or hour. It reports whether it raised an alarm.
 func (a *Analyzer) level(o *Observation, w *watched, x float64) bool {
 	raised := a.measure(o, w, &w.each, x, 0)
 	if w.block.add(x); w.block.n >= meanOf {

@@ -35,8 +35,9 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 	}
 }
 
-// restartLevels drops the evidence that a numeric series gathered in a mute. An alarm is identified by the start of its
-// evidence, so a later one would otherwise be taken for the muted one.
+// restartLevels discards the out-of-range values that a numeric series counted during a mute. An alarm is identified by
+// the time of its first out-of-range value. Without this reset, an alarm after the mute would have the same start time
+// as the muted alarm and be mistaken for it.
 func (a *Analyzer) restartLevels(w *watched, from, at time.Time) {
 	if g := w.openGauge(); g != nil {
 		if g.raised.Before(from) {
@@ -44,7 +45,7 @@ func (a *Analyzer) restartLevels(w *watched, from, at time.Time) {
 		}
 		ended := g.ended
 		a.levelEnded(w, at, EndedGivenUp)
-		g.ended = ended // a fault that goes on has not recurred, and must not be learned as a season
+		g.ended = ended // otherwise a continuing fault would look recurrent, and be learned as seasonal
 	}
 	w.block, w.hour = average{}, average{}
 	for _, g := range w.gauges() {
@@ -67,7 +68,7 @@ func (a *Analyzer) postpone(w *wait) bool {
 	if w.excused.IsZero() {
 		w.excused = since
 	}
-	// The increments grow, so that a long mute needs few restarts.
+	// The longer the mute has lasted, the further the wait is pushed back, so that a long mute needs few restarts.
 	w.since, w.stage = since.Add(max(time.Second, since.Sub(w.excused)/16)), expecting
 	if w.by != nil {
 		if schedule, ok := s.days.Schedule(a.config.Zone); ok {

@@ -11,16 +11,18 @@ import (
 const (
 	// novelShare is the share of cases below which a step is rare enough for an alarm.
 	novelShare = 1.0 / 50
-	// variedShare is the share of cases with any rare step at which such steps are normal for a kind.
+	// variedShare stops alarms for kinds whose cases vary a lot. If more than this share of a kind's cases had some
+	// rare step, rare steps are normal for that kind.
 	variedShare = 1.0 / 10
-	// staySpan is how long a rare step must keep coming, in more than oddTimes cases, to be learned.
+	// staySpan is how long after its first occurrence a rare step is accepted as normal, provided that more than
+	// oddTimes cases have had it.
 	staySpan = 3 * 24 * time.Hour
-	// maxRepeats is the last occurrence of a step within a case that is counted.
+	// maxRepeats limits how many occurrences of one step are counted per case.
 	maxRepeats = 16
 )
 
-// novelty counts the cases of a kind that had each step once, twice and so on. All cases count, so it needs no
-// clean warm-up.
+// novelty counts, for each step, how many of a kind's cases had it at least once, at least twice, and so on. Faulty
+// cases are counted too, so it needs no fault-free training period.
 type novelty struct {
 	begun  int
 	varied int       // cases that had a step while it was rare
@@ -53,7 +55,7 @@ func (v *novelty) add(c *openCase, s sequence.Symbol, n int, at time.Time) []rea
 	return v.steps[s]
 }
 
-// isRare reports whether few other cases had a step n times. A repeat counts only if nearly all cases with the
+// isRare reports whether few other cases had a step n times. For n > 1, it also requires that nearly all cases with the
 // step have it exactly n-1 times.
 func (v *novelty) isRare(counts []reach, n int) bool {
 	others := float64(counts[n-1].cases - 1)
@@ -101,7 +103,7 @@ func (a *Analyzer) checkNovel(k *kind, c *openCase, o *Observation, own *series,
 	if stayed || k.normal[s] || wellEnded[o.Step] || v.begun <= rareCases || float64(v.varied) > variedShare*float64(v.begun) {
 		return
 	}
-	if isNew := n == 1 && r.cases == 1; c.listed && !isNew { // one alarm stands for the case
+	if isNew := n == 1 && r.cases == 1; c.listed && !isNew { // after a case's first alarm, report only steps never seen before
 		return
 	}
 	if c.odd, c.listed = true, true; r.crowd.shouldReport(o.At, true) {

@@ -121,8 +121,8 @@ type Deviation struct {
 	Bits      float64 // -log2 p, used for ranking
 	P         float64
 	Limit     float64 // the alarm threshold for P at the time of detection
-	Bounded   bool    // P is within Limit, making this an alarm; only some late and missing events qualify
-	Sensitive bool    // it is an alarm at the sensitive setting only
+	Bounded   bool    // it is an alarm, because P is within Limit; many late and missing events are not
+	Sensitive bool    // it counts as an alarm only for users who ask for higher sensitivity
 	N         float64
 	Entropy   float64
 	Normal    float64

@@ -14,10 +14,11 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// outcomes tracks how a series' runs end. Each window of outcomes is compared with the series' baseline, shrunk
-// toward its kind's.
+// outcomes tracks how a series' runs end. Each window of outcomes is compared with the series' baseline. That baseline
+// is blended with the baseline of the whole kind, which matters most while the series has few runs.
 //
-// Invariant: base and now each hold distinct words, at most maxOutcomes plus "other" and those of wellEnded.
+// Invariant: neither base nor now lists an outcome twice. Each holds at most maxOutcomes outcomes, plus "other" and
+// those in wellEnded.
 type outcomes struct {
 	base    mix
 	decay   baseline.Decay
@@ -27,7 +28,7 @@ type outcomes struct {
 	from, to time.Time
 	cases    []string // examples of failed cases
 	pending  *mix     // the previous window, which is learned if the next one is normal too
-	score    float64  // its standard score, squared
+	score    float64  // squared standard score of the pending window
 	scores   [baseline.Remembered]float32
 	windows  int
 	lastP    float64
@@ -100,7 +101,7 @@ var wellEnded = map[string]bool{"succeeded": true, "success": true, "ok": true, 
 // success stands for all the words of wellEnded.
 const success = "succeeded"
 
-// failureStems are the parts of words that never mean success.
+// failureStems lists substrings that mark an outcome or a step as a failure.
 var failureStems = []string{"fail", "error", "timeout", "timed", "lost", "crash", "kill", "abort", "oom", "out_of_memory", "fatal"}
 
 func namesFailure(word string) bool {
@@ -118,8 +119,8 @@ func (m mix) usual() string {
 	return best.word
 }
 
-// outcome counts how an event ended in its series' window, and in the kind's
-// distribution, and closes the window when it is full or old.
+// outcome counts an event's outcome, such as "failed", in the current window of the entity's series and in the totals
+// of its kind. It closes the window when that is full or old.
 func (a *Analyzer) outcome(o *Observation, own, all *series) {
 	for _, s := range [2]*series{own, all} {
 		if s.outcomes == nil {
@@ -147,7 +148,7 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 		x.cases = append(x.cases, o.Case)
 	}
 	switch {
-	case o.Source == ownSource && all.entity == entropy.KindWorker: // one broken batch causes a streak of failures on any worker
+	case o.Source == ownSource && all.entity == entropy.KindWorker: // skip workers: one broken batch fails repeatedly on any worker
 	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // this may be the entity's only run, so count it for the kind too
 		a.failure(o, all, kind)
 		fallthrough

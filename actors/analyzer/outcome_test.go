@@ -31,7 +31,7 @@ func runOutcomes(a *Analyzer, r *stat.Rand, from time.Time, jobs, workers int, s
 	return found, at
 }
 
-// proves E-4: known answers of the beta-binomial distribution.
+// proves E-4: the tails of the beta-binomial distribution match known values.
 func TestBetaBinomial(t *testing.T) {
 	for _, tt := range []struct {
 		k, n         int
@@ -41,7 +41,7 @@ func TestBetaBinomial(t *testing.T) {
 		{3, 5, 1, 1, 0.5, 4.0 / 6},                      // uniform over 0 to 5
 		{0, 5, 1, 1, 1, 1.0 / 6},                        //
 		{2, 2, 2, 3, 2.0 * 3 / (5 * 6), 1},              // a(a+1) / ((a+b)(a+b+1))
-		{1, 10, 1e9, 9e9, 1 - math.Pow(.9, 10), 0.7361}, // the binomial of 0.1
+		{1, 10, 1e9, 9e9, 1 - math.Pow(.9, 10), 0.7361}, // nearly a binomial with p = 0.1
 	} {
 		upper, lower := stat.BetaBinomialTails(tt.k, tt.n, tt.a, tt.b)
 		if math.Abs(upper-tt.upper) > 1e-4 || math.Abs(lower-tt.lower) > 1e-4 {

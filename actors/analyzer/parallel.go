@@ -10,23 +10,24 @@ import (
 
 // sets models a kind's cases as unordered sets of steps.
 type sets struct {
-	pairs    map[[2]sequence.Symbol]uint32 // how often two steps, both new to their case, came in this order
+	pairs    map[[2]sequence.Symbol]uint32 // how often one step directly followed another, ignoring repeats
 	parallel map[sequence.Symbol]bool      // steps that come in either order
-	complete map[uint64]float32            // cases that ended, by openCase.set
-	members  map[string][]string           // by entity, the steps of its cases with parallel steps
-	told     map[[2]string]*episode        // by entity and channel, the newest episode in those cases
+	complete map[uint64]float32            // number of ended cases, by the hash of their steps (openCase.set)
+	members  map[string][]string           // by entity, all steps seen in its cases that have parallel steps
+	told     map[[2]string]*episode        // by entity and channel, the newest alarm about a parallel step
 	reopened int                           // cases with parallel steps that continued after they appeared to end
 	spans    baseline.Gaps                 // for each parallel step, the longer of its duration and the time since the case began
 }
 
 const (
-	// maxSets bounds each map of sets.
+	// maxSets limits the number of entries in each map of the sets struct.
 	maxSets = 1 << 14
-	// Two steps are parallel once each has directly followed the other in leastSwaps cases,
-	// and in at least one for every swapRatio cases of the commoner order.
+	// Two steps count as parallel once each has directly followed the other in at least leastSwaps cases. In addition,
+	// one order may be at most swapRatio times as common as the other.
 	leastSwaps = 3
 	swapRatio  = 10
-	// A set of steps is complete once leastComplete cases, and one in a hundred, ended with it.
+	// A set of steps counts as a complete case once at least leastComplete cases, and at least 1% of all cases, have
+	// ended with exactly that set.
 	leastComplete = 5
 )
 
@@ -36,8 +37,8 @@ func overlaps(o *Observation, c *openCase) bool {
 	return o.Timed && len(c.steps) > 0 && o.Latency-time.Second > o.At.Sub(c.at)
 }
 
-// unordered learns that a step directly followed another, and reports whether their order
-// means nothing. Repeated steps are left out, because a loop also has both orders.
+// unordered records that step directly followed the case's previous step, and reports whether the two may occur in
+// either order. Only the first occurrence of a step in a case is recorded, because a loop also produces both orders.
 func (s *sets) unordered(c *openCase, step sequence.Symbol, first bool) bool {
 	if len(c.symbols) == 0 {
 		return false
@@ -94,8 +95,9 @@ func (k *kind) interleaves(c *openCase, x *sequence.CaseSurprise) bool {
 	return k.isComplete(c) && (k.parallel[from] || k.parallel[to] || c.expected != nil && k.parallel[c.expected.Symbol])
 }
 
-// awaitsNothing reports whether a case needs no further step. Either it is complete, or it was complete before some
-// optional steps, and those do not make a new step likely.
+// awaitsNothing reports whether a case needs no further step. That is so if cases commonly end with the steps that it
+// has had. It is also so if the case reached such a point earlier and then continued, unless its next step is likely to
+// be one that it has not had yet.
 func (k *kind) awaitsNothing(c *openCase) bool {
 	if k.isComplete(c) {
 		return true
@@ -122,8 +124,9 @@ func (a *Analyzer) setEnd(c *openCase, at time.Time) time.Time {
 	return at.Add(max(Least, span/2, span-at.Sub(c.from)))
 }
 
-// duplicatesEpisode reports whether a new episode would duplicate another. Parallel steps tend to share causes, so only the
-// first to fail, slow down or disappear raises an alarm, until it recovers or a day has passed.
+// duplicatesEpisode reports whether an alarm for s would repeat an open alarm about a parallel step of the same entity.
+// Parallel steps tend to fail, slow down or disappear for the same reason, so only the first one raises an alarm. The
+// others are suppressed until that step recovers or a day has passed.
 func (a *Analyzer) duplicatesEpisode(id string, s *series, channel string, e *episode, at time.Time) bool {
 	c, ok := a.cases.Peek(id)
 	if !ok || !c.fanned || c.mixed {

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 )
 
-// A path is rare if less than rareShare (5 bits) of the cases that reached the same point took it. The test needs
-// more than rareCases cases.
+// A case takes a rare path if one of its steps occurs unusually often or seldom. The path is rare if less than rareShare (a
+// surprisal of 5 bits) of the cases that reached the same point took it. The test needs more than rareCases cases.
 const (
 	rareShare = 1.0 / 32
 	rareCases = 100
@@ -16,7 +16,8 @@ const (
 	usualShare = 3 * rareShare
 )
 
-// wayID identifies a rare path: a step occurred at least times times or, if fewer is set, only that often.
+// wayID identifies a rare path through a process by a step and its number of occurrences in a case. The times field is
+// a minimum or, if fewer is set, the count with which the case ended.
 type wayID struct {
 	step  sequence.Symbol
 	times int

@@ -1,7 +1,6 @@
 package analyzer
 
-// recent is a set of recently seen keys, in two generations. It keeps at least the newest size keys, and at most
-// twice as many.
+// recent is a set of recently seen keys, kept in two generations. It remembers between size and 2*size of the newest keys.
 type recent struct {
 	size     int
 	now, old map[uint64]struct{}

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// records keeps the range of a series' numbers over the last weeks. Numbers enter it with a
-// delay, so that a climb is compared with the time before it began. The zero value has seen nothing.
+// records keeps the lowest and highest values of a series over the last weeks. New values join this range only after a
+// delay. Otherwise a gradual climb would keep widening the range and never stand out. The zero value is empty.
 type records struct {
 	now, old         extent // two generations that together form the range
 	filling, waiting extent // delayed values, not yet in the range
-	held             extent // the numbers of the open episode
+	held             extent // values seen during the open alarm, kept out of the range
 
 	since   time.Time // start of the current run of out-of-range values; zero if the last value was in range
 	outside int       // length of that run
@@ -28,8 +28,8 @@ const (
 	// An extent is full once it has recordValues values and covers recordSpan, the longest common seasonal period.
 	recordValues = 500
 	recordSpan   = 7 * 24 * time.Hour
-	// Values are delayed in two blocks. A block has at least leastBlock values. It is full after blockSpan, or once
-	// it has an eighth as many values as the range.
+	// Before values join the range, they pass through two blocks: records.filling and records.waiting. A block has at
+	// least leastBlock values. It is full after blockSpan, or once it has an eighth as many values as the range.
 	leastBlock = 4
 	blockSpan  = 12 * time.Hour
 	// fewValues is the minimum number of values in a range before new values are tested against it.
@@ -58,10 +58,10 @@ func (e extent) widen(other extent) extent {
 	return e
 }
 
-// known returns the range.
+// known returns the learned range, which excludes the values that are still delayed.
 func (r *records) known() extent { return r.old.join(r.now) }
 
-// learn takes in a number that is not part of an episode.
+// learn queues a normal value, which joins the range after a delay.
 func (r *records) learn(at time.Time, x float64) {
 	f := r.filling.join(single(at, x))
 	if r.filling = f; f.n < leastBlock || f.n < (r.old.n+r.now.n)/8 && at.Sub(f.since) < blockSpan {
@@ -74,8 +74,8 @@ func (r *records) learn(at time.Time, x float64) {
 	r.now, r.waiting, r.filling = r.now.join(r.waiting), f, extent{}
 }
 
-// widening returns the factor r by which a number would widen the range; 1 if it is inside.
-// A constant counts as varying by a tenth, or by 1 if it is zero.
+// widening returns the factor by which including x would widen the range, or 1 if x is inside it. If all values so far
+// were equal, the width is taken to be a tenth of that value, or 1 if the value is zero.
 func (e extent) widening(x float64) float64 {
 	width := e.high - e.low
 	switch {
@@ -88,8 +88,8 @@ func (e extent) widening(x float64) float64 {
 	return min(1e30, 1+max(0, x-e.high, e.low-x)/width)
 }
 
-// margin returns the minimum widening for an outlier. It is larger for a range that covers less than a day or a week,
-// which may not include a full seasonal cycle yet.
+// margin returns the factor by which a value must widen the range to be an outlier. It is larger for a range that
+// covers less than a day or a week, which may not include a full seasonal cycle yet.
 func (e extent) margin(at time.Time) float64 {
 	switch age := at.Sub(e.since); {
 	case age < 24*time.Hour:
@@ -100,9 +100,9 @@ func (e extent) margin(at time.Time) float64 {
 	return 1.5
 }
 
-// power returns the exponent with which the probability of a widening falls. Under a Pareto
-// tail, b blocks together are b^(1/power) times as wide as one. So a series whose blocks are
-// all alike has a steep tail, and one with rare spikes a flat one.
+// power estimates the exponent of the values' Pareto tail: the probability that a value widens the range by a factor r falls
+// as r^-power. Under such a tail, the range of b blocks of values is b^(1/power) times as wide as that of one block, and
+// power solves this for the exponent. The result is high if all blocks are alike, and low if the series has rare spikes.
 func (e extent) power() float64 {
 	if e.n < manyValues || e.widths <= 0 {
 		return 4
@@ -110,9 +110,12 @@ func (e extent) power() float64 {
 	return max(2, min(12, math.Log(e.blocks)/max(1e-9, math.Log((e.high-e.low)*e.blocks/e.widths))))
 }
 
-// judge returns the p-value of the run of out-of-range values that ends with x. One of n + 1 values is the highest or
-// lowest with probability 2/(n+1). Each value that widens the range by a factor r divides that by r^power. The result
-// is 1 unless x reaches the margin and, for a new range, the run has at least three values.
+// judge returns the p-value of the run of out-of-range values that ends with x. By chance, a new value lies outside the
+// range of n earlier ones with probability 2/(n+1). For each value in the run, that probability is divided by r^power,
+// where r is the factor by which the value would widen the range.
+//
+// The result is 1 if x widens the range by less than extent.margin, or if the range has little history and the run has
+// fewer than three values.
 func (r *records) judge(at time.Time, x float64) float64 {
 	e := r.known()
 	w := e.widening(x)

@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// Run is the channel for one run, or a few in a row, so slow that no window is needed to detect it.
+// Run is the channel (category of deviation) for one very slow run, or a few in a row. They are reported at once,
+// without waiting for a window of observations to fill.
 const Run = "run"
 
 // runs tracks the durations of a series' individual runs.
@@ -28,8 +29,8 @@ type runs struct {
 	worst  time.Duration    // the run that raised its last alarm
 }
 
-// slowRuns is a streak of long runs. They are learned only after a normal run follows; otherwise the first would mask
-// the others.
+// slowRuns is a streak of unusually long runs. They join the baseline only after a normal run follows. Otherwise the
+// first long run would make the later ones look normal.
 type slowRuns struct {
 	took    []time.Duration
 	longest time.Duration
@@ -39,9 +40,10 @@ type slowRuns struct {
 }
 
 const (
-	// rareRuns is the rate, in runs per day, up to which windows fill too slowly to detect a change in time.
+	// rareRuns is the highest rate, in runs per day, at which a series counts as infrequent. The windows of such a
+	// series fill too slowly to detect a change promptly.
 	rareRuns = 12
-	// maxStreak bounds a streak.
+	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
 	// fewRuns is the minimum number of earlier runs needed to test a run.
 	fewRuns = 8
@@ -77,8 +79,8 @@ func (r *runs) learn(o *Observation) {
 // slow reports whether the series has an open episode of long runs.
 func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
-// run compares a run with those before it. Its duration is either stated, or the time since
-// the previous step of its case.
+// run compares the duration of a run with those of earlier runs. If stated is true, the event carried the duration.
+// Otherwise it is the time since the previous step of the case.
 func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	if s.runs == nil {
 		s.runs = &runs{began: o.At}
@@ -97,7 +99,8 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 			r.limit = r.took.Quantile(0.95)
 		}
 	}
-	// Among concurrent jobs the short ones end first, so a series has no data on durations close to its own age.
+	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
+	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
 	switch long := r.limit > 0 && o.Latency > r.limit && !unknowable; {
 	case r.isOpen():
@@ -113,8 +116,8 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	}
 }
 
-// longRun tests a run above the 95th percentile. A duration inferred from a gap counts only in a streak, because the
-// wait for that step has already tested it.
+// longRun tests a run above the 95th percentile. If its duration was inferred from the time since the previous step (stated
+// is false), it can raise an alarm only as part of a streak. The check for late steps has already tested that single delay.
 func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	r := s.runs
 	e, perDay := r.took.Expectation(), r.long.perDay(o.At)
@@ -175,8 +178,9 @@ func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string)
 	a.raise(&s.runs.episode, d)
 }
 
-// followRuns continues, escalates or ends an episode of long runs. At its end, the runs are learned if the episode
-// recurred, or if it was an outlier in a busy series, whose tail would otherwise never be learned.
+// followRuns continues, escalates or ends an episode of long runs. When the episode ends, its runs join the baseline in
+// two cases: it came soon after another episode, or it had at most two runs in a busy series. Without the second case,
+// a busy series would never learn its occasional outliers.
 func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 	r := s.runs
 	if long {

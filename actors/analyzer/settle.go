@@ -40,7 +40,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 		}
 		return
 	}
-	if !c.wait.alarmed { // do not learn from an alarm that cases end at this step
+	if !c.wait.alarmed { // a case whose missing step raised an alarm is not learned as a normal end
 		a.countUnended(c, 1)
 		before := c.surprise
 		if !k.isComplete(c) {

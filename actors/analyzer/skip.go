@@ -13,7 +13,7 @@ const (
 	Absent  = "absent"  // cases end without it
 )
 
-// needs tracks which steps usually precede the series' step in a case, in any order.
+// needs tracks which steps usually occur earlier in a case than the series' own step, to detect that one was skipped.
 type needs struct {
 	episode
 
@@ -22,14 +22,14 @@ type needs struct {
 	name    string          // its name
 }
 
-// need counts the cases that had a step.
+// need counts how many cases had, and how many skipped, one earlier step.
 type need struct {
 	tally
 
 	step sequence.Symbol
 }
 
-// maxNeeds bounds the earlier steps that a series follows.
+// maxNeeds limits the number of earlier steps that are tracked per series.
 const maxNeeds = 8
 
 // checkNeeds detects skipped steps. It compares a case's earlier steps with those that usually precede its newest step.
@@ -87,7 +87,7 @@ func (a *Analyzer) followSkip(s *series, n *need, had bool, at time.Time) {
 	}
 }
 
-// maxMembers bounds the steps of an entity that are expected in its parallel cases.
+// maxMembers limits how many different steps are tracked as the usual steps of an entity's cases.
 const maxMembers = 64
 
 // checkMembers detects absent steps in an ended case that has parallel steps, by comparing it with the set of steps
@@ -120,8 +120,8 @@ func (a *Analyzer) checkMembers(k *kind, c *openCase, at time.Time) {
 	}
 }
 
-// lacksMember counts a case that ended without a step, and reports whether the case has
-// raised an alarm, for this step or an earlier one.
+// lacksMember counts a case that ended without the step of s. The told argument says whether another absent step has
+// already raised an alarm for this case. The result is the new value of told.
 func (a *Analyzer) lacksMember(s *series, c *openCase, told bool, at time.Time) bool {
 	t := s.members
 	if !t.failed(c.from) {

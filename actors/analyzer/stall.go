@@ -19,7 +19,7 @@ type stalls struct {
 	limit   time.Duration // the longest usual wait, before the open episode
 	adopted time.Time     // when slow cases last became normal
 	overdue int           // waits in the streak, including those too close together to count
-	unended float64       // gaps that had never ended, before the streak
+	unended float64       // the series' next.Unended() before the streak began
 }
 
 // apart is the minimum interval between events that count as independent evidence. Closer ones tend to share a
@@ -29,12 +29,15 @@ const apart = 30 * time.Second
 // stalling reports whether the series has an open episode of overdue cases.
 func (s *series) stalling() bool { return s.stalls != nil && s.stalls.isOpen() }
 
-// explains reports whether a wait belongs to an episode whose cases have proved to be slow, not lost.
+// explains reports whether a known stall accounts for the overdue wait w, so that w needs no alarm of its own. That
+// requires the stalled cases to be slow rather than lost: either one of them has continued, or the slowness was
+// accepted as normal after w began.
 func (t *stalls) explains(w *wait) bool {
 	return t != nil && (t.isOpen() && t.faulty > 0 || w.since.Before(t.adopted))
 }
 
-// doubtful returns how many of the gaps that never ended belong to the present streak.
+// doubtful returns the number of overdue cases in the current streak. They may only be stalled, so they are no evidence
+// that cases normally end at this step.
 func (s *series) doubtful() float64 {
 	if s.stalls == nil || s.stalls.length == 0 {
 		return 0

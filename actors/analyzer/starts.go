@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// missedStarts is the number of starts that a frequent job must miss to be reported missing. By then, a dead source
-// has been detected as silent.
+// missedStarts is the number of starts that a frequent job must miss to be reported missing. If the whole event source
+// is down, this delay leaves time to detect that first.
 const missedStarts = 3
 
-// starts treats a step that begins cases as a recurring event, to detect a job that stops starting new cases. Any of
-// several parallel steps may come first, so the step counts at any position in a case. Entropy's own schedules use
-// the step "fired" instead.
+// starts detects a job that no longer begins new cases, by treating the first step of its cases as a recurring event.
+// Once a step has begun two cases, it counts at any position in a case, because any of several parallel steps may come
+// first. Entropy's own events are skipped, since its schedules have a recurring step of their own, "fired".
 func (a *Analyzer) starts(o *Observation, c *openCase, own *series) {
 	if len(c.steps) == 0 && own.begun < 2 {
 		own.begun++
 	}
-	// Most entities have only one case.
+	// Wait for the second case, because most entities only ever have one.
 	if own.begun < 2 || o.Source == ownSource || o.Open || !o.At.After(own.latest) || slices.Contains(c.steps, o.Step) {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// startedRuns returns n cases of two steps, and the start of the next.
+// startedRuns returns the observations of n two-step cases, and the time at which the next case would start.
 func startedRuns(n int, at time.Time, gap, took func(i int) time.Duration) (all []Observation, next time.Time) {
 	for i := range n {
 		id := fmt.Sprint("run", i)
@@ -46,7 +46,8 @@ func TestRandomArrivalsMayPause(t *testing.T) {
 	}
 }
 
-// A queued job may be overdue, but has not ended. A held one is not even overdue.
+// A job that waits in a queue may be reported as overdue, but its case does not count as ended. A job that a user has
+// put on hold is not reported at all.
 func TestWaitingIsNoEnd(t *testing.T) {
 	for _, healthy := range []int{5, 300} {
 		for _, held := range []bool{false, true} {
@@ -76,7 +77,8 @@ func TestWaitingIsNoEnd(t *testing.T) {
 	}
 }
 
-// Waits that are still far above the usual ones do not end a stall, although they are not missing.
+// A "stalled" alarm stays open while cases still take far longer than usual, even if their steps now arrive before they
+// count as missing.
 func TestAStallDoesNotEndWhileSlow(t *testing.T) {
 	a := New(Config{})
 	all, _ := startedRuns(48, monday, always(24*time.Hour), func(i int) time.Duration {

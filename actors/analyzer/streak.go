@@ -13,16 +13,17 @@ type tally struct {
 	p                       float64 // probability of a streak that long
 	first                   int64   // the time of the oldest event that counts, in seconds since 1970
 	since                   time.Time
-	all, before             census // every event, and those before the streak
+	all, before             census // exact counts of all events, and of those before the streak
 
-	// These fields are used only in explanations. A run of consecutive faults may begin before the streak, because a
-	// mute restarts the streak.
+	// The remaining fields are used only to word explanations. They track consecutive faults separately from length,
+	// because a mute resets length even if the faults continue.
 	row             int32 // faults since the last normal event
-	broken          bool  // a normal event has occurred between the faults since the time in began
-	rowSince, began int64 // Unix times at which the current run of faults, and the run that started the streak, began
+	broken          bool  // the faults since t.began were not all consecutive
+	rowSince, began int64 // Unix times: the first fault in row, and rowSince when the streak started
 }
 
-// census counts events exactly, for explanations. The other counts of a tally decay, and leave out episodes.
+// census counts events exactly, for use in explanations. A tally's other counts are unsuitable for that, because they
+// decay and leave out the events during an alarm.
 type census struct{ events, faults int }
 
 // count adds an event to the exact counts.
@@ -43,7 +44,8 @@ const (
 	fewEvents = 10
 	// tallyMemory is the number of events at which all counts are halved.
 	tallyMemory = 4096
-	// burstPrior is the prior for burstiness, as a number of streaks of length one.
+	// burstPrior is the number of imaginary isolated faults that burstiness adds to the real ones, to keep its estimate
+	// low while there is little data.
 	burstPrior = 4
 )
 
@@ -68,8 +70,9 @@ func (t *tally) pass(at time.Time) {
 	}
 }
 
-// fail extends the streak with the event that t.all counted last. Each fault in the streak raises the estimated
-// probability of the next, starting from Jeffreys' prior, so that a short fault-free history is only weak evidence.
+// fail adds a fault to the streak and updates the streak's probability. If the tally keeps exact counts, call count
+// first. The fault rate is estimated with Jeffreys' prior and rises with each fault in the streak, so that a streak
+// after a short fault-free history is not very surprising.
 func (t *tally) fail(at time.Time) {
 	if t.n() == 0 && t.length == 0 {
 		t.first = at.Unix()
@@ -98,7 +101,7 @@ func (t *tally) usually() string {
 // faults returns the number of faults since the streak began.
 func (t *tally) faults() int { return t.all.faults - t.before.faults }
 
-// streak is a tally with the episode that a long streak opens.
+// streak counts consecutive faults, and holds the episode (lasting alarm) that opens when there are too many.
 type streak struct {
 	tally
 	episode
@@ -119,8 +122,8 @@ func (a *Analyzer) raiseStreak(t *streak, d Deviation) {
 	t.alarmed = t.length
 }
 
-// passed counts a normal event and reports whether it ended an episode. An episode's streak is learned only if it
-// recurs, and is capped at twice the length that raised the alarm.
+// passed counts a normal event and reports whether it ended an episode. The episode's faults are learned as normal only if it
+// came soon after another episode. Even then, at most twice as many faults are learned as it took to raise the alarm.
 func (a *Analyzer) passed(t *streak, s *series, channel string, at time.Time) bool {
 	if t.count(false, at); !t.isOpen() {
 		t.pass(at)
@@ -145,8 +148,8 @@ func (t *streak) failed(at time.Time) bool {
 	return !t.isOpen()
 }
 
-// monthly is the rate per day below which the first failure after a clean record is an
-// alarm: a second one would take weeks.
+// monthly is the highest rate, in runs per day, at which a job counts as monthly. If such a job has never failed, its
+// first failure raises an alarm, because waiting for a second would take weeks.
 const monthly = 1.0 / 20
 
 // failure updates a series' streak of failures. Such a streak is never adopted as normal automatically.
@@ -160,7 +163,7 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 	failed := !wellEnded[o.Outcome] && o.Outcome != x.goodWord
 	if !x.opened.IsZero() {
 		t.count(failed, o.At)
-		return // its windows have raised the alarm
+		return // closeOutcomes has already raised an alarm about the failure rate
 	}
 	if !failed {
 		a.passed(t, s, Outcome, o.At)

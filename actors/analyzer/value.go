@@ -18,19 +18,20 @@ type watched struct {
 	levels
 	trace  sketch.Trace
 	normal stat.Envelope // distribution of the surprisal of its normal values
-	quiet  int           // number of further values to keep out of the normal field after a report
+	quiet  int           // after a report, how many more values are not learned as normal
 }
 
 // mostValue bounds the size of a number, so that no difference of two overflows.
 const mostValue = 1e300
 
-// valueLimit is the largest p-value at which a detector finding is an alarm at the quiet setting. The detector is
-// tuned for a benchmark: on pure noise sampled every five minutes, it fires every third day. This limit reduces that
-// to at most three times in 1,000 days.
+// valueLimit is the largest p-value at which a finding of the numeric detector is an alarm at the default sensitivity.
+// The detector is tuned for a benchmark: on pure noise sampled every five minutes, it fires every third day. This limit
+// reduces that to at most three times in 1,000 days.
 const valueLimit = 0.0003
 
-// value tests a numeric value. The detector's findings are reported at the sensitive setting, and marked Bounded if
-// they are within both valueLimit and the false discovery limit. Out-of-order values are ignored.
+// value tests a numeric value. All findings of the numeric detector are marked Sensitive, for users who ask for higher
+// sensitivity. Those within both valueLimit and the false discovery limit are also marked Bounded, which makes them
+// ordinary alarms. Out-of-order values are ignored.
 func (a *Analyzer) value(o *Observation) {
 	if math.IsNaN(o.Value) || math.IsInf(o.Value, 0) {
 		return
@@ -78,7 +79,8 @@ func (a *Analyzer) value(o *Observation) {
 	a.found = append(a.found, d)
 }
 
-// viewWords holds the explanation for each of the detector's views.
+// viewWords explains a finding of the numeric detector. The key is the detector's view: the feature of the series that
+// was unusual.
 var viewWords = map[string]string{
 	"level":          "it is rarely this far from its mean",
 	"relative level": "it is rarely this far from its mean",

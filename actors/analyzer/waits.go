@@ -26,7 +26,7 @@ type wait struct {
 type stage uint8
 
 const (
-	idle      stage = iota // nothing is expected; a case is closed when due
+	idle      stage = iota // no event is expected; the case counts as ended at the deadline
 	expecting              // an event is expected and not late yet
 	late                   // the event is late
 	missing                // the event is missing, which happens by chance once in 1,000 waits

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// However waits are armed, moved, excused and disarmed, the next one is the earliest.
+// The queue returns the earliest deadline first, after any sequence of adding, changing, postponing and removing waits.
 func TestWaitsKeepTheirOrder(t *testing.T) {
 	chance := rand.New(rand.NewPCG(1, 1))
 	w, all, armed := waits{}, make([]wait, 50), map[*wait]bool{}

@@ -36,7 +36,7 @@ type series struct {
 	lastP   float64 // p-value of the previous window
 
 	tested     bool          // counted in Analyzer.tested
-	relearning bool          // relearning after an adoption, so its kind's baseline does not describe it
+	relearning bool          // its baseline was reset to accept a change, so it may differ from its kind
 	opened     time.Time     // when the open deviation was raised; zero if none
 	channel    string        // the channel of that deviation
 	from       time.Time     // start of that deviation's first window
@@ -44,7 +44,7 @@ type series struct {
 	span       time.Duration // minimum window duration; 0 means Config.MinSpan
 	repeats    int           // late and missing events since the last on-time one
 	absent     time.Time     // when the first of those became late; zero if none
-	missed     bool          // a missing event raised an alarm that has not been adopted
+	missed     bool          // a missing event raised an alarm, and no user has accepted that as normal
 	mayEnd     bool          // a user accepted that cases may end at this step
 	crowd      crowd         // limits the reports of late and missing events
 
@@ -59,7 +59,7 @@ type series struct {
 	stalls   *stalls   // nil until two cases have continued from this step
 	needs    *needs    // nil until it has been in two cases
 	members  *streak   // streak of cases that ended without this step; may be nil
-	goal     *goal     // of the cases that begin with this step; may be nil
+	goal     *goal     // usual final step of the cases that begin with this step; may be nil
 	begun    uint8     // cases that it was the first step of, up to 2
 	cases    int       // cases that had this step
 	inCase   bool      // it has been a step of a case
@@ -228,15 +228,17 @@ func slightlyFaster(r *detect.Result) bool {
 	return (r.Channel == detect.Location || r.Channel == detect.Shape && r.Is.P95 <= r.Was.P95) && r.Ratio < 1 && r.Ratio > 2.0/3
 }
 
-// waitsLess reports whether one of Entropy's own waits has become shorter. Unlike a run, a wait cannot end too soon.
+// waitsLess reports whether s measures a waiting time inside Entropy, such as time in a queue, and that time has become
+// shorter. This needs no alarm: a run that ends early may be broken, but a shorter wait is harmless.
 func (s *series) waitsLess(r *detect.Result) bool {
 	own := s.source == ownSource || s.above != nil && s.above.source == ownSource
 	return own && s.outcomes == nil && r.Is.P50 <= r.Was.P50 && r.Is.P95 <= r.Was.P95
 }
 
-// provable returns a floor for a window's p-value. Suppose k of its n observations lie where the N earlier ones do not
-// predict them. All k land in this window by chance with probability about (n / (n + N))^k. One outlier is therefore
-// never a change, however regular the other observations are.
+// provable returns a floor for a window's p-value. Let the window have n observations and the baseline N, and let k be
+// the number by which the window's buckets exceed their expected counts. The chance that all k unexpected observations
+// fall in the window rather than in the baseline is about (n / (n + N))^k. One outlier is therefore never a change,
+// however regular the other observations are.
 func provable(in *detect.Input) float64 {
 	n, k := sum(in.Counts), 0.0
 	for i, count := range in.Counts {
@@ -299,9 +301,11 @@ func (s *series) learnWindow(w *window) {
 	}
 }
 
-// knows reports whether the baseline covers most of a window's hours. A window at unknown hours of the day is learned
-// without a test. One at unknown hours of the week is tested, but is learned even during a deviation, because the
-// difference may be seasonal.
+// knows reports whether the baseline has data for the hours in which most of a window's observations fall. It compares
+// hours of the week if ofWeek is set, and otherwise hours of the day.
+//
+// If the hours of the day are new, the caller learns the window without testing it. If only the hours of the week are new,
+// the caller tests the window, but learns it even during a deviation, because the difference may be a weekly pattern.
 func (s *series) knows(w *window, ofWeek bool) bool {
 	var byHour [baseline.Hours]float64
 	for _, c := range w.cells {

@@ -55,8 +55,9 @@ type Suggestion struct {
 	At   time.Time `json:"at"`
 	Rule string    `json:"rule"`
 	Mode RuleMode  `json:"mode"`
-	// Wanted is the rule's configured mode if it was downgraded to Mode. Because gives the reason: storm, harm, or
-	// policy (remedies are only suggested).
+	// Wanted is the rule's configured mode if it was downgraded to Mode. The Because field gives the reason: "storm"
+	// (rules requested too many actions), "harm" (this rule's actions made things worse), or "policy" (automatic fixes
+	// for workers and stuck jobs are set to be suggested only).
 	Wanted  RuleMode `json:"wanted,omitempty"`
 	Because string   `json:"because,omitempty"`
 
@@ -155,7 +156,7 @@ type HarmReport struct {
 	Better   int     `json:"better"`
 	Worse    int     `json:"worse"`
 	Same     int     `json:"same"`
-	Evidence float64 `json:"evidence"` // e-value for harm; the rule is demoted when it reaches 10
+	Evidence float64 `json:"evidence"` // evidence of harm, as an e-value; at 10, Demoted is set
 	Demoted  bool    `json:"demoted"`  // the rule's actions need approval until a user resets it
 }
 

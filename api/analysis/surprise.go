@@ -26,7 +26,7 @@ const EntropySchema = 1
 type DeviationAttrs struct {
 	Step string `json:"step"`
 	// Channel is the test that detected the deviation: location, shape, spread, tail, run, transition, unseen,
-	// sequence, value, outcome, schedule, stalled, skipped, absent, late, missing, failing, slow or stuck.
+	// sequence, value, outcome, schedule, stalled, skipped, absent, late, missing, failing, slow, fast or stuck.
 	Channel         string            `json:"channel"`
 	Direction       string            `json:"direction,omitempty"` // slower, faster, chaotic, stuck, worse, better, …
 	At              time.Time         `json:"at"`                  // detection time, by the source's clock
@@ -34,8 +34,8 @@ type DeviationAttrs struct {
 	Bits            float64           `json:"bits"`                // -log2 p, the score by which deviations are ranked
 	P               float64           `json:"p"`
 	Limit           float64           `json:"limit"`               // p-value threshold that bounds false discoveries
-	Bounded         bool              `json:"bounded"`             // P is within Limit, so this is an alarm even at the quiet setting
-	Sensitive       bool              `json:"sensitive,omitempty"` // an alarm only at the sensitive setting
+	Bounded         bool              `json:"bounded"`             // P is within Limit, so this is an alarm at the default sensitivity
+	Sensitive       bool              `json:"sensitive,omitempty"` // an alarm only if higher sensitivity is requested
 	Muted           bool              `json:"muted,omitempty"`     // covered by an [EntropyMute]
 	N               float64           `json:"n"`                   // number of observations
 	Entropy         float64           `json:"entropy"`             // entropy of the window, in bits
@@ -145,8 +145,8 @@ type DeviationFilter struct {
 	Channel string    // "" means any
 	Since   time.Time // detected at or after this time; zero means any
 	Open    bool      // only deviations that have not ended
-	Bounded bool      // only alarms at the quiet setting; with Open, also open deviations such as late and missing steps
-	// Sensitive extends Bounded to the alarms of the sensitive setting.
+	Bounded bool      // only alarms at the default sensitivity; with Open, also open deviations such as late and missing steps
+	// Sensitive makes Bounded also select weaker findings, those with DeviationAttrs.Sensitive set.
 	Sensitive bool
 	Recent    bool // sort newest first instead of most surprising first
 	Limit     int  // 0 means 50, at most 1000

@@ -85,7 +85,7 @@ type EntropyDue struct {
 	DueAt    time.Time  `json:"due_at"`   // median time of the runs
 	From     time.Time  `json:"from"`     // 10th percentile
 	To       time.Time  `json:"to"`       // 90th percentile
-	Until    time.Time  `json:"until"`    // the end of its window
+	Until    time.Time  `json:"until"`    // DueAt plus Window; a run after this is late
 	Window   float64    `json:"window_s"` // max(15 min, To - From), in seconds
 	Weekday  string     `json:"weekday"`
 	N        int        `json:"n"`      // number of runs behind the estimate

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// DeviationGroup is a set of deviations that appear to share a cause. The embedded Deviation is the most surprising
-// member, or the member that explains it.
+// DeviationGroup is a set of deviations that appear to share a cause. The embedded Deviation represents the group. It
+// is the most surprising member, unless another member explains that one, as a schedule change explains a missed run.
 type DeviationGroup struct {
 	Deviation
 	Count    int       `json:"count"`
@@ -61,7 +61,7 @@ func follows(d, before *Deviation) bool {
 
 // groupKeys returns the keys by which d is grouped with other deviations.
 func groupKeys(d *Deviation) []string {
-	if IsPeerChannel(d.Channel) { // the comparison has already found the cause
+	if IsPeerChannel(d.Channel) { // these alarms already name the worker or job at fault
 		return []string{"peers " + d.EntityID + "\x00" + d.Step + "\x00" + d.Channel}
 	}
 	kind, _ := core.SplitEntity(d.EntityID)
@@ -91,8 +91,9 @@ func (d *Deviation) CaseID() string {
 	return d.CorrelationID
 }
 
-// explains reports whether d represents a group better than other does. The more surprising deviation wins, except
-// that a schedule change wins over the runs that were missed at the old time, and repeated failures win over one.
+// explains reports whether d is a better representative of a group than the other deviation. The more surprising one
+// wins, with two exceptions. A schedule change wins over the runs that were missed at the old time, and an alarm about
+// repeated failures wins over a single failed job.
 func explains(d, other *Deviation) bool {
 	covers := func(x, y *Deviation) bool {
 		return x.Channel == "schedule" && (y.Channel == "missing" || y.Channel == "late") && y.EntityID == x.EntityID && !y.At.After(x.At) ||

@@ -9,8 +9,10 @@ import (
 // HalfLife is the minimum time in which an observation loses half its weight; see [Decay].
 const HalfLife = 7 * 24 * time.Hour
 
-// The weight, in observations, that a parent distribution has in its child: a in p = (c + a p_parent) / (n + a),
-// a Dirichlet prior centered on the parent. The hours of one series are more alike than the series of one kind.
+// A distribution with few observations is blended with a broader parent: one hour with the whole series (HourPrior),
+// and a series with its kind (KindPrior). Each constant is the parent's weight a, in observations, in p = (c +
+// a*p_parent) / (n + a), a Dirichlet prior centered on the parent. HourPrior is larger because the hours of one series
+// are more alike than the series of one kind.
 const (
 	HourPrior = 50
 	KindPrior = 10
@@ -30,7 +32,7 @@ type Baseline struct {
 	decay   Decay
 }
 
-// rescaleAt is the weight at which everything is scaled back to 1.
+// rescaleAt limits the growth of the weights. When the newest weight exceeds it, all weights are divided by that weight.
 const rescaleAt = 1 << 20
 
 // weight returns the forward-decay weight for n observations made at the given time. It rescales the stored weights
@@ -105,8 +107,9 @@ func Root(q []float64) {
 	}
 }
 
-// Shrink replaces the parent's distribution q with the child's over all hours:
-// (c + KindPrior q) / (n + KindPrior). The root prior has the weight of only one observation.
+// Shrink blends b's distribution over all hours into q, which holds the parent distribution on entry. Each q[i] becomes
+// (c + KindPrior*q[i]) / (n + KindPrior), where c is b's weight in bucket i and n its total weight. If parentIsRoot is
+// set, q comes from [Root] and has a weight of 1 instead of KindPrior.
 func (b *Baseline) Shrink(q []float64, parentIsRoot bool) {
 	prior := float64(KindPrior)
 	if parentIsRoot {

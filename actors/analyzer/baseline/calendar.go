@@ -84,7 +84,7 @@ func (c *Calendar) Schedule(zone *time.Location) (*Schedule, bool) {
 	return s, s.learn(first, all)
 }
 
-// dayRun is the first run of a day, in minutes after the cut.
+// dayRun is the first run of a day. Its after field is the run's time, in minutes after Schedule.cut.
 type dayRun struct {
 	day   int
 	after float64
@@ -216,9 +216,9 @@ func (s *Schedule) after(day int) (Due, bool) {
 // exponential99 is (p99 - p50) / (p90 - p50) for an exponential distribution: ln 50 / ln 5.
 const exponential99 = 2.4307
 
-// Expect expresses a due run as the expected length of a gap that began at since. The model is a log-normal that
-// starts one Window before From. Its 99th percentile is measured over all weekdays. Because small samples
-// underestimate it, it is never inside the window or below that of an exponential distribution.
+// Expect converts the due time to an expected gap, measured from the since argument. The model is a log-normal that
+// starts one Window before From. Its 99th percentile is measured over all weekdays. Small samples underestimate that
+// percentile, so it is raised to at least d.Until, and to at least the value for an exponential distribution.
 func (d *Due) Expect(since time.Time) Expectation {
 	e := Expectation{N: float64(d.N), P50: d.At.Sub(since), P90: d.To.Sub(since), after: d.From.Add(-d.Window).Sub(since)}
 	e.P99 = e.P50 + d.p99

@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// Gaps is the distribution of the time until the next event. It also counts the gaps that no event ended. The zero
-// value is an empty distribution.
+// Gaps is the distribution of the time until the next event. It also counts how often no next event came; such a gap
+// "never ends". The zero value is an empty distribution.
 type Gaps struct {
 	hist    sketch.Histogram
 	started float64 // number of gaps that began
@@ -106,8 +106,8 @@ func (g *Gaps) Expect() (Expectation, bool) {
 	return g.expectation(n), true
 }
 
-// ExpectEarly is like Expect, but needs fewer gaps: 16, or 8 if they are regular. It subtracts doubtful from the
-// number of gaps that never ended.
+// ExpectEarly is like Expect, but needs fewer gaps: 16, or 8 if they are regular. The doubtful argument is the number
+// of unfinished gaps that may still end. They do not count toward the 1% limit on gaps that never ended.
 func (g *Gaps) ExpectEarly(doubtful float64) (Expectation, bool) {
 	n := g.Continued()
 	if n < 8 || n < 16 && !g.Regular() || g.started-g.ended-doubtful > max(1, 0.01*g.started) {
@@ -122,7 +122,7 @@ func (g *Gaps) Regular() bool { return g.Quantile(0.99) <= 2*g.Quantile(0.05) }
 // Unended returns how many gaps never ended.
 func (g *Gaps) Unended() float64 { return max(0, g.started-g.ended) }
 
-// Restore caps the count of gaps that never ended at unended.
+// Restore lowers the count of gaps that never ended to an earlier result of [Gaps.Unended], if it has risen since.
 func (g *Gaps) Restore(unended float64) { g.started = min(g.started, g.ended+unended) }
 
 // Scheduled returns a copy of e for a recurring event whose gaps are g. If the gaps are regular, the event is treated
@@ -132,8 +132,8 @@ func (e Expectation) Scheduled(g *Gaps) Expectation {
 	return e
 }
 
-// missedPeriods is how many 99th-percentile gaps a periodic event must be absent for its
-// missed runs to count as a streak.
+// missedPeriods is the number of consecutive runs that a periodic event must miss before Surprise treats the absence as
+// a streak of missed runs. One period is taken to be the 99th-percentile gap.
 const missedPeriods = 4
 
 // streak returns the probability of missedPeriods missed runs in a row, under Jeffreys' prior.
@@ -145,8 +145,9 @@ func (e Expectation) streak() float64 {
 	return p
 }
 
-// Never estimates the fraction of gaps that never end. Even if all n gaps of a kind ended, its estimate is
-// 0.5/(n+1). An entity's estimate is shrunk toward that of its kind, which may be nil.
+// Never estimates the fraction of gaps that never end, because no next event comes. If g belongs to one entity, pass
+// the gaps of the entity's whole kind, and the two estimates are blended. If kind is nil or g itself, the estimate is
+// still never zero: it is 0.5/(n+1) when all n gaps ended.
 func (g *Gaps) Never(kind *Gaps) float64 {
 	weight, share := 1.0, 0.5
 	if kind != nil && kind != g {
@@ -280,9 +281,12 @@ func (g *Gaps) AtLeast(gap time.Duration) float64 {
 // Quantile returns the q-quantile of the gaps.
 func (g *Gaps) Quantile(q float64) time.Duration { return g.hist.Within(q) }
 
-// Doubt returns a floor for the p-value of a long gap in a small sample, whose spread may be low by chance. It
-// applies Student's t to the logarithms, by a normal approximation. The spread is estimated from quantiles, which
-// are worth two thirds of the observations. The upper quantiles cap the influence of very short gaps.
+// Doubt returns a floor for the p-value of a long gap in a small sample, whose spread may be low by chance. It applies
+// Student's t to the logarithms, by a normal approximation.
+//
+// The spread is estimated from quantiles. That is less precise than a standard deviation, so only two thirds of the
+// degrees of freedom count. The spread is also capped by the distance from the median to the 90th percentile, so that
+// very short gaps cannot inflate it.
 func (g *Gaps) Doubt(gap time.Duration) float64 {
 	n := g.Continued()
 	if n >= matureSampleSize {

@@ -38,7 +38,7 @@ func Mix(parts []Part, n float64, scratch *sketch.Histogram) Expectation {
 	return e
 }
 
-// component is one part of a mixture, as its quantiles.
+// component is one distribution in a mixture. Its weight is p, and the Expectation holds its quantiles.
 type component struct {
 	p float64
 	Expectation
@@ -52,8 +52,8 @@ func tail(mix []component, gap time.Duration) (p float64) {
 	return p
 }
 
-// until returns the gap that the mixture exceeds with probability p. It bisects on a log scale between the lowest
-// and highest such gap of the parts.
+// until returns the gap that the mixture exceeds with probability p. It computes that gap for each component alone,
+// then bisects on a log scale between the lowest and the highest result.
 func until(mix []component, p float64) time.Duration {
 	low, high := math.Inf(1), math.Inf(-1)
 	for i := range mix {

@@ -16,7 +16,7 @@ type Move struct {
 	P     float64   // probability that this many consecutive runs deviate this far by chance
 }
 
-// The range of consecutive runs that are tested for a move.
+// Follow looks for a new time of day in the last k runs, for each k from fewestMoved to mostMoved.
 const (
 	fewestMoved = 3
 	mostMoved   = 7

@@ -13,7 +13,7 @@ type Rhythm struct {
 	hour   time.Time      // start of the hour being counted
 	count  float32
 	mean   float64 // the rate over all hours
-	usual  float64 // the rate during a typical event's hour
+	usual  float64 // the mean rate, with each hour weighted by its number of events
 	quiet  float64 // the lowest rate of any observed hour
 }
 
@@ -51,8 +51,8 @@ func hourOf(at time.Time) time.Time {
 	return at.Add(-time.Duration(minute)*time.Minute - time.Duration(second)*time.Second - time.Duration(at.Nanosecond()))
 }
 
-// addEmptyHour records an empty hour. An excused hour affects the rate only if it was never observed before, or was also
-// missed a week ago.
+// addEmptyHour records that hour h of the week had no events. If excused is set, the hour fell in an anomalous absence,
+// such as an outage. It then affects the rate only if it was never observed before, or was also missed a week ago.
 func (r *Rhythm) addEmptyHour(h int, excused bool) {
 	switch {
 	case !excused || r.seen[h] == 0:
@@ -64,8 +64,8 @@ func (r *Rhythm) addEmptyHour(h int, excused bool) {
 	}
 }
 
-// pauseEvents is the number of events, at the mean rate, that a run of empty hours must lack to count as a pause.
-// Such a run is empty by chance once in 3,000 times.
+// pauseEvents sets the minimum length of a pause. Consecutive empty hours are a pause if, at the mean rate, they would
+// have had at least this many events. So long a stretch is empty by chance once in 3,000 times.
 const pauseEvents = 8
 
 // findPauses marks the parts of the week that have no events.

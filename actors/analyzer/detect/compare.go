@@ -35,7 +35,7 @@ type Input struct {
 // Test is one of the four tests of a window.
 type Test struct {
 	Channel string  `json:"channel"`
-	Score   float64 `json:"score"` // standard deviations, G / phi, or observations in the tail
+	Score   float64 `json:"score"` // z-score (location, spread), adjusted G statistic (shape), or count (tail)
 	P       float64 `json:"p"`
 }
 

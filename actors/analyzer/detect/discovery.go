@@ -27,10 +27,10 @@ func (c DiscoveryConfig) WithDefaults() DiscoveryConfig {
 	return c
 }
 
-// Discovery sets the p-value threshold for alarms across all series. It counts the last day's tests by surprisal,
-// in whole bits. That suffices for the Benjamini-Hochberg procedure, which rejects up to the largest p with
-// m p <= q #(tests at most p). A second limit, on the expected number of false alarms, matters when there are few
-// series. A Discovery is not safe for concurrent use.
+// Discovery sets the p-value threshold for alarms across all series. It uses the Benjamini-Hochberg procedure: among m
+// tests, the threshold is the largest p for which m*p <= Q * (number of p-values at most p). For this it is enough to
+// count the last day's tests by their surprisal, in whole bits. A second limit, on the expected number of false alarms,
+// matters when there are few series. A Discovery is not safe for concurrent use.
 type Discovery struct {
 	config DiscoveryConfig
 	hours  [24]hourOfTests
@@ -84,8 +84,8 @@ func (d *Discovery) Limit(series int) float64 {
 // It is for tests of single events, whose false alarms are limited elsewhere.
 func (d *Discovery) Share() float64 { return d.benjaminiHochberg(max(1, float64(d.Tests()))) }
 
-// benjaminiHochberg returns the largest power of 1/2 that the procedure rejects. The result is at least q / m, which
-// is always rejected.
+// benjaminiHochberg returns the Benjamini-Hochberg threshold for m tests, considering only powers of 1/2. The result is
+// at least Q/m, because a p-value that small is always significant.
 func (d *Discovery) benjaminiHochberg(m float64) float64 {
 	limit, rejected := d.config.Q/m, 0.0
 	for b := stat.MaxBits; b >= 1; b-- {

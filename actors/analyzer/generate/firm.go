@@ -57,8 +57,8 @@ func (m *firm) lognormal(median time.Duration, sigma float64) time.Duration {
 	return time.Duration(float64(median) * math.Exp(sigma*m.rand.Normal()))
 }
 
-// through calls f at random times, n times on average. The times lie in a period that starts at hour number from of the
-// day and lasts the given number of hours.
+// through calls f at random times on the given day, n times on average. The times lie in the interval [from,
+// from+hours), measured in hours since the start of the day.
 func (m *firm) through(day time.Time, from, hours, n float64, f func(at time.Time)) {
 	for at := from; ; {
 		if at += m.rand.Exponential() * hours / n; at >= from+hours {

@@ -99,8 +99,8 @@ func Bound(g *Graph, nodes, edges int) *Graph {
 	return &b
 }
 
-// mostFrequent returns, in ascending order, the indexes of up to most items with the highest counts. Items for
-// which count returns true take priority.
+// mostFrequent selects the items with the highest counts among n items, and returns their indexes in ascending order.
+// The most argument limits how many it selects. Items for which count returns true take priority.
 func mostFrequent(n, most int, count func(int) (float64, bool)) []int {
 	all := make([]int, n)
 	for i := range all {

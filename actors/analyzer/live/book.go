@@ -17,8 +17,8 @@ import (
 // deviation that was not recorded.
 type book struct {
 	all   []*entropy.Deviation           // in ledger order
-	about map[*entropy.Deviation]subject // subjects of the deviations that have a tenant
-	final map[string]string              // the last explanation of an ended streak, by ID
+	about map[*entropy.Deviation]subject // the tenant and job of each deviation that has a tenant
+	final map[string]string              // by deviation ID, the explanation as of its end
 	mutes []entropy.EntropyMute
 	today today
 	rules map[string]*calendar.Recurrence // recurrence rules, by mute ID

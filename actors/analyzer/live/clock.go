@@ -11,8 +11,8 @@ const (
 	// Grid is the interval between the wall-clock ticks that advance the sources' clocks. Ticks fall on fixed
 	// multiples of it, so their effect does not depend on when the rows are processed.
 	Grid = 10 * time.Second
-	// backlogAge is how far an event may lag behind its receipt, or behind its source's newest event, before it
-	// counts as backlog.
+	// backlogAge is the delay beyond which an event counts as old data (backlog) rather than as delivered in real time.
+	// The delay is measured from the event's timestamp to its receipt, or to the newest timestamp from its source.
 	backlogAge = 15 * time.Minute
 	// allowedYoung is the silence allowed for a source with little history.
 	allowedYoung = 15 * time.Minute
@@ -31,18 +31,18 @@ const backlog = "/backlog"
 
 // source is the clock of one system that emits events.
 //
-// Its time is that of its newest event, minus an allowance for out-of-order delivery. While the source delivers in
-// real time, the wall clock also advances it, minus the usual delivery lag. That stops at the source's longest normal
-// silence, so a dead connector does not make events look late.
+// Its time is that of its newest event, minus an allowance for out-of-order delivery. While the source delivers in real
+// time, the clock also follows the wall clock, minus the usual delivery lag. It stops following once the source has
+// been silent for longer than is normal, so that a dead connector does not make events look late.
 type source struct {
 	system   string
 	own      bool      // the source is Entropy itself, which is never reported silent
 	top      time.Time // time of its newest event
-	late     time.Time // time of the last backlog event
+	late     time.Time // time of the last event that was over backlogAge older than top
 	disorder time.Duration
 	lag      time.Duration
 	current  bool      // it delivers events in real time
-	heard    time.Time // the later of spoke and the last restart
+	heard    time.Time // like spoke, but moved up to the analyzer's last restart
 	spoke    time.Time // when its last event was received
 	first    time.Time
 	held     time.Time // the wall clock does not advance it before this time
@@ -114,8 +114,9 @@ func (p *pauses) excess(pause time.Duration) time.Duration {
 	return 0
 }
 
-// receive records the receipt of an event and returns the name of its clock. hole is the amount by which the gap
-// before the event exceeds the longest normal one, which suggests that the source was down or disconnected.
+// receive records the receipt of an event. It returns the name of the clock that applies to the event: the source's name,
+// with the backlog suffix if the event is much older than the source's newest. The hole result is the amount by which the gap
+// before the event exceeds the longest normal gap. A positive value suggests that the source was down or disconnected.
 func (s *source) receive(at, received time.Time) (clock string, hole time.Duration) {
 	if s.silent = false; s.heard.IsZero() {
 		s.first = received

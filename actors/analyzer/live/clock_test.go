@@ -23,8 +23,7 @@ func TestAConnectorThatComesBack(t *testing.T) {
 	all = slices.DeleteFunc(all, func(e entropy.Event) bool { return e.TS.After(from) && e.TS.Before(to) })
 	r.play(all, day0.Add(96*time.Hour))
 	found := r.deviations("")
-	// Forty orders were open when the connector died, and forty when it returned. Only steps that were due at that very
-	// moment may be late.
+	// Only steps that were due at the very moment when the connector died or returned may be reported late.
 	if len(found) > n/5 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}

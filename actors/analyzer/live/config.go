@@ -43,7 +43,8 @@ type Config struct {
 	// Memory is the approximate limit on learned state, in bytes. It determines Analyzer.Series, Analyzer.Cases and
 	// Analyzer.Values if they are 0. 0 means 512 MiB.
 	Memory int64
-	// Past is how much of the ledger is replayed in full after a start, on top of the history; 0 means 28 days.
+	// Past is the age up to which every ledger row is replayed at startup; 0 means 28 days. Of the older rows, only the
+	// newest events of each series are learned (see [Historian]).
 	Past time.Duration
 	// Rows limits the number of rows in that replay; 0 means 10 million.
 	Rows    uint64

@@ -13,8 +13,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
-// engine wraps the analyzer with the source clocks and the system entropy, and converts findings to events. It is
-// owned by one goroutine. The same rows and ticks always produce the same state.
+// engine feeds ledger rows to the analyzer and converts its findings to events. It also keeps a clock for each event
+// source, and the system entropy (the mean surprisal per event). It is owned by one goroutine. The same rows and clock
+// ticks always produce the same state.
 type engine struct {
 	analyzer *analyzer.Analyzer
 	mapper   own.Mapper
@@ -30,9 +31,9 @@ type engine struct {
 
 	episodes  episodes
 	replaying bool            // the events were judged before, so nothing is recorded
-	recalling bool            // the event is an entry of the history
+	recalling bool            // the current event comes from a Historian, not from a ledger row
 	fragment  bool            // the history may lack other steps of the event's case
-	foreign   map[string]bool // IDs in the history of replaced ledgers; true once learned
+	foreign   map[string]bool // event IDs from ledgers that this one replaced; true once learned
 
 	reader   skim.Reader
 	event    entropy.Event          // the current row's event; reused
@@ -168,15 +169,16 @@ func (e *engine) observe(o *analyzer.Observation, system, cause string) {
 	}
 }
 
-// observePast passes the analyzer a step that the mapper had deferred. Its event arrived on time, so it does not
-// affect the source's clock.
+// observePast passes the analyzer a job step that the mapper held back because it expected the job to be short. The
+// step's timestamp is old although its event arrived on time, so it must not affect the source's clock.
 func (e *engine) observePast(o *analyzer.Observation) {
 	o.Entity, o.Case, o.Source = shortenName(o.Entity), shortenName(o.Case), e.source(ownSystem).system
 	e.events++
 	e.analyzer.Observe(*o, o.At)
 }
 
-// observeOverdue opens the cases of the short jobs that have not ended by now.
+// observeOverdue passes the analyzer the held-back steps of jobs that were expected to be short but have not ended by
+// now. The analyzer can then detect that such a job hangs.
 func (e *engine) observeOverdue(now time.Time) {
 	e.observed = e.mapper.Overdue(e.observed[:0], now)
 	for i := range e.observed {
@@ -257,7 +259,7 @@ func (e *engine) tick(now time.Time) { e.marks(now) }
 // time at which the previous row was received.
 func (e *engine) restarted(before time.Time) {
 	e.mark = e.received.Truncate(Grid)
-	e.observeOverdue(e.received) // so that their deadlines are postponed too
+	e.observeOverdue(e.received) // first, so that the loop below postpones these jobs' deadlines too
 	for _, s := range e.order {
 		if s.current && !before.IsZero() {
 			e.analyzer.Excuse(s.system, e.received.Sub(before))

@@ -14,16 +14,16 @@ import (
 // episodeKey identifies a lasting fault of a series, regardless of its start time.
 type episodeKey struct{ entity, step, channel string }
 
-// episodes matches the detector's episodes with the alarms that an earlier engine recorded.
-// A rebuilt detector has seen less or more of the past, so it may date the same fault
-// differently, find one that was not found before, or not find one again.
+// episodes matches the lasting faults that the analyzer finds with the alarms that are already in the ledger, for
+// example from before a restart. A rebuilt analyzer has learned from a different set of past events. It may therefore
+// give a fault a different start time, find a new one, or fail to find an old one again.
 type episodes struct {
 	found     map[episodeKey]analyzer.Deviation // open in the detector, during the replay
 	inherited map[episodeKey]*inherited         // open in the ledger, after the replay
 	waits     waits
 }
 
-// inherited is an alarm that was open when an engine took over.
+// inherited is an alarm that an earlier engine raised, and that was still open when this engine finished its replay.
 type inherited struct {
 	alarm   *entropy.Deviation
 	claimed bool      // the detector has the same fault open
@@ -33,8 +33,9 @@ type inherited struct {
 // unclaimedTTL is how long an inherited alarm stays open if the detector does not find it again.
 const unclaimedTTL = 24 * time.Hour
 
-// episodic reports whether a finding is an episode that must be matched after a replay. Late and missing events need
-// no matching, because every replay dates them by the preceding event. The peer comparison ends its own findings.
+// episodic reports whether a finding is a lasting fault that must be matched with the ledger's open alarms after a
+// replay. Late and missing events need no matching: their start time is that of the preceding event, which is the same
+// in every replay. Nor do the findings of package peers, which ends them itself.
 func episodic(channel string, sensitive bool) bool {
 	return incident.Lasts(channel, !sensitive) && !awaited(channel) && !entropy.IsPeerChannel(channel)
 }
@@ -75,8 +76,8 @@ func (e *engine) closed(x *analyzer.Ended) {
 	}
 }
 
-// resume ends the replay. It inherits the open alarms, and reports the open episodes that have
-// no alarm.
+// resume ends the replay of past events. The engine takes over the alarms that are open in the ledger, and reports the
+// ongoing faults that the replay found but that have no alarm yet.
 func (e *engine) resume() {
 	found, waits := e.episodes.found, e.episodes.waits
 	e.replaying, e.episodes = false, episodes{inherited: map[episodeKey]*inherited{}}

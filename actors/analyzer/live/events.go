@@ -49,7 +49,8 @@ func deviationKey(entity, step, channel, id string, from time.Time, repeats int)
 	return fmt.Sprintf("dev:%s:%s:%s", key, channel, from.UTC().Format(time.RFC3339Nano))
 }
 
-// valueEpisode is a key suffix that distinguishes an episode from a finding about its first value.
+// valueEpisode is appended to the idempotency key of a lasting alarm about numeric values. Without it, the key would
+// equal that of a one-off finding about the alarm's first value.
 const valueEpisode = ":episode"
 
 // deviationEvent converts a finding to an event. cause is the ID of the triggering event, or "" for a clock tick.

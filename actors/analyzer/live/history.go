@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
-// Historian computes the aggregate that baselines are built from: the newest events of every
-// series, however old. A [Ledger] may be one.
+// Historian supplies the history that baselines are built from: the newest events of every series, however old they
+// are. A [Ledger] may also implement it.
 type Historian interface {
 	History(ctx context.Context) ([]recall.Entry, error)
 }
@@ -19,7 +19,7 @@ type Historian interface {
 // Archive is a long-term copy of the ledger on another server, which may be down.
 type Archive interface {
 	Historian
-	// Problem returns why it is unavailable now, or "". It does not block.
+	// Problem returns why the archive is unavailable now, or "". It does not block.
 	Problem() string
 }
 
@@ -29,15 +29,16 @@ type past struct {
 	foreign []remembered // entries from ledgers that this one replaced, in their original order
 }
 
-// remembered is an entry of a history. See [recall.Fragments] for fragment.
+// remembered is an event from a [Historian]. The fragment field is set if the history may lack other steps of the
+// event's case; see [recall.Fragments].
 type remembered struct {
 	*recall.Entry
 
 	fragment bool
 }
 
-// newPast joins the ledger's history with the archive's. The ledger's has the rows that the
-// archive has not received yet.
+// newPast merges the history from the local ledger with the history from the archive. Both are needed, because the
+// archive may not have received the newest rows yet.
 func newPast(own, archived []recall.Entry) (p past) {
 	known := make(map[string]bool, len(own))
 	for _, entries := range [][]recall.Entry{own, archived} {
@@ -68,7 +69,7 @@ func (p *past) teach(e *engine, row uint64, received time.Time) {
 			e.recall(p.local[0])
 			p.local = p.local[1:]
 		default:
-			if len(p.local) > 0 && p.local[0].Row == row { // the ledger has the whole event
+			if len(p.local) > 0 && p.local[0].Row == row { // the caller is about to process this very row
 				p.local = p.local[1:]
 			}
 			return
@@ -76,8 +77,8 @@ func (p *past) teach(e *engine, row uint64, received time.Time) {
 	}
 }
 
-// recall learns an entry of the history. Entries can be months apart, so the wall clock
-// advances in one step.
+// recall learns one event from the history. Such events can be months apart, so the engine's wall clock jumps ahead
+// instead of ticking through the time between them.
 func (e *engine) recall(r remembered) {
 	if before := r.ReceivedAt.Truncate(Grid).Add(-Grid); !e.mark.IsZero() && before.After(e.mark) {
 		e.mark = before

@@ -104,7 +104,8 @@ func (s *site) slow() []entropy.Deviation {
 
 const night = 24 * time.Hour
 
-// A restart keeps the runs and the mutes that are older than the replay, and repeats no alarm.
+// After a restart, the analyzer still knows the runs and mutes that are too old for its full replay (Config.Past). It
+// does not repeat an alarm.
 func TestHistoryOutlastsRestarts(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	s := newSite(t)
@@ -159,8 +160,8 @@ func (a *lateArchive) History(ctx context.Context) ([]recall.Entry, error) {
 	}
 }
 
-// The analyzer works while the archive is down or frozen, and says so. A fault that only the
-// archive's history shows is reported when that arrives.
+// The analyzer works while the archive refuses connections or hangs, and its status shows the problem. A fault that can
+// be detected only with the archive's history is reported once the archive answers.
 func TestLateArchive(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		old := newSite(t)
@@ -189,8 +190,8 @@ func TestLateArchive(t *testing.T) {
 	}
 }
 
-// A job that only the archive knows to be overdue is reported once. Its alarm ends even if the
-// job runs while the archive is down.
+// If only the archive's history shows that a job is overdue, the job is still reported, and only once. Its alarm ends
+// even if the job runs while the archive is down.
 func TestLateArchiveShowsOverdueJob(t *testing.T) {
 	nights := func(s *site, n int, report bool) {
 		for range n {
@@ -240,7 +241,7 @@ func TestLateArchiveShowsOverdueJob(t *testing.T) {
 	}
 }
 
-// A busy ledger is first learned from its history, and then replayed in the background.
+// If a ledger has many recent rows, the analyzer starts from the summarized history and replays those rows in the background.
 func TestBaselinesAreRefined(t *testing.T) {
 	s := newSite(t)
 	s.limits.Most, s.pace.quick, s.pace.tail = 40, 20, 10
@@ -255,8 +256,8 @@ func TestBaselinesAreRefined(t *testing.T) {
 	})
 }
 
-// An open alarm is continued when the rebuilt detector dates its fault differently, and ends
-// when the detector does not find the fault again.
+// An alarm from before a restart stays open, without a duplicate, if the rebuilt analyzer finds the same fault with a
+// different start time. It ends if the analyzer does not find the fault again.
 func TestInheritedAlarms(t *testing.T) {
 	e := newEngine(Config{}.withDefaults())
 	deliver := func() {

@@ -220,7 +220,7 @@ func (r *rig) deviations(channel string) (all []entropy.Deviation) {
 
 var errFull = errors.New("there is no room")
 
-// settings returns a Config with small windows, to keep tests short.
+// settings returns a Config with room for 50,000 series and as many cases.
 func settings() Config {
 	return Config{Analyzer: analyzer.Config{Series: 50_000, Cases: 50_000}}
 }

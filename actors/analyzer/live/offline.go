@@ -58,8 +58,8 @@ func (o *Offline) Alarms(f entropy.DeviationFilter) []entropy.Deviation {
 	return o.watcher.engine.book.selected("", f)
 }
 
-// present updates the explanations of lasting alarms, and marks the counts that it cannot update. The ledger keeps the
-// original text.
+// present brings the explanations of lasting alarms up to date, such as their number of failures in a row. Where it cannot
+// update a count, it adds a note that the count dates from when the alarm was raised. The ledger keeps the original text.
 func (e *engine) present(list []entropy.Deviation) []entropy.Deviation {
 	for i := range list {
 		d, now := &list[i], e.book.final[list[i].ID]
@@ -84,7 +84,8 @@ func (o *Offline) row(origin string, event json.RawMessage) {
 	e.takeRow(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: origin, Event: event})
 }
 
-// settle adds new findings to the book. A watcher does this by reading them back from its ledger.
+// settle adds new findings to the engine's index of deviations (its book). A live Watcher does this by reading them
+// back from its ledger.
 func (o *Offline) settle() {
 	e := o.watcher.engine
 	for len(e.out) > 0 {
@@ -123,8 +124,8 @@ func (o *Offline) Record(_ context.Context, _ time.Time, events []entropy.Observ
 	return make([]bool, len(events)), make([]int64, len(events)), nil
 }
 
-// KeepRaised appends every later deviation to list as rules and subscribers receive it,
-// whether or not it is withdrawn afterward.
+// KeepRaised makes o append each deviation that it raises from now on to *list. The entries are what rules and
+// subscribers would receive, and they stay in the list even if the deviation is withdrawn later.
 func (o *Offline) KeepRaised(list *[]entropy.Deviation) { o.raised = list }
 
 func (o *Offline) noteRaised(e *entropy.Event) {

@@ -143,9 +143,9 @@ func (r *ring) sum(from, to int64) (total amount, kinds map[string]*amount) {
 	return total, kinds
 }
 
-// around compares the entropy before and after at. touched lists the kinds that an action affected; empty means
-// all. It uses minute slots for short spans that they still cover, and otherwise hour slots. The slot that contains
-// at belongs to neither span.
+// around compares the entropy in the periods before and after the given time. The touched argument lists the entity kinds
+// that an action affected; empty means all. It uses per-minute totals if the periods are short and those totals reach back
+// far enough, and otherwise hourly totals. The minute or hour that contains the time belongs to neither period.
 func (p *phi) around(touched []string, at time.Time, before, after time.Duration) entropy.EntropyEffect {
 	r := &p.minutes
 	if len(r.slots) == 0 || at.Add(-before).Before(r.begin(r.slots[0].number)) || min(before, after) >= 12*time.Hour {

@@ -29,8 +29,8 @@ func (s *plain) add(entity, name, id string, at time.Time, attrs map[string]any)
 	s.events = append(s.events, e)
 }
 
-// newPlain returns the given number of healthy runs, followed by five that have the fault, or five more healthy ones if
-// control is set. The first of the five is due at day0.
+// newPlain returns the given number of healthy runs, followed by five that have the fault. If control is set, those
+// five are healthy too. The first of the five is due at day0.
 func newPlain(fault string, control bool, every time.Duration, healthy int) *plain {
 	s := &plain{rand: stat.NewRand(17)}
 	for i := -healthy; i < faultyRuns; i++ {
@@ -86,8 +86,8 @@ func (s *plain) run(fault string, bad int, id string, at time.Time, usual time.D
 	}
 }
 
-// alarms returns every alarm that was raised. The healthy runs are judged, then a new watcher
-// starts from the ledger that they left, and receives the others as they happen.
+// alarms returns every alarm that was raised. It analyzes the events before day0 offline and stores them in a ledger.
+// It then starts a watcher on that ledger, as after a restart, and passes it the remaining events.
 func (s *plain) alarms(t *testing.T) (all []entropy.Deviation) {
 	t.Helper()
 	site, before := newSite(t), NewOffline(Config{}, day0)
@@ -114,8 +114,8 @@ func (s *plain) alarms(t *testing.T) (all []entropy.Deviation) {
 	return slices.DeleteFunc(all, func(d entropy.Deviation) bool { return !d.Bounded })
 }
 
-// proves E-4: every plain fault raises an alarm within five runs, at every rate, in a young and in
-// a mature series, after a restart. Without the fault there is no alarm.
+// proves E-4: after a restart, each fault in plainFaults raises an alarm within five runs. This holds for jobs that run
+// from once a minute to once a week, with a short or a long history. Without the fault there is no alarm.
 func TestPlainFaults(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	for _, fault := range plainFaults {

@@ -9,12 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
 )
 
-// subject is what a deviation's tags say about it.
+// subject holds the tenant, job and series that a deviation concerns, taken from its event's tags.
 type subject struct {
 	tenant string
 	job    string // the number and name of a stuck job
-	// series is the entity whose "attempt" step the alarm also belongs to: the worker, or the group of jobs with the
-	// same name. It is set only for alarms of the peer comparison.
+	// series is a second entity under which filters and mutes match the alarm, with the step "attempt". It is the
+	// worker, or the group of jobs with the same name. It is set only for alarms from package peers.
 	series string
 }
 
@@ -37,19 +37,20 @@ func (b *book) noteSubject(d *entropy.Deviation, e *entropy.Event) {
 	}
 }
 
-// selectedBy reports whether a filter selects a deviation, under its own name or that of its series.
+// selectedBy reports whether f selects d, either by d's own entity and step or by the "attempt" step of s.series.
 func (s subject) selectedBy(f entropy.DeviationFilter, d *entropy.Deviation) bool {
 	alias := *d
 	alias.EntityID, alias.Step = s.series, own.Attempt
 	return f.Selects(d) || s.series != "" && f.Selects(&alias)
 }
 
-// covers reports whether a mute covers a deviation, under its own name or that of its series.
+// covers reports whether a mute applies to the given entity and step, or to the "attempt" step of s.series.
 func (b *book) covers(entity, step string, s subject, at time.Time) bool {
 	return b.muted(entity, step, at) || s.series != "" && b.muted(s.series, own.Attempt, at)
 }
 
-// seriesOf returns the series that holds the data behind the alarms about an entity's step.
+// seriesOf maps the entity and step of an alarm to those of the series that holds its data. They differ only for alarms
+// from package peers: a stuck job, for example, maps to the attempts of all jobs with its name.
 func (b *book) seriesOf(entity, step string) (string, string) {
 	for d, s := range b.about {
 		if s.series != "" && d.EntityID == entity && d.Step == step {
@@ -59,7 +60,7 @@ func (b *book) seriesOf(entity, step string) (string, string) {
 	return entity, step
 }
 
-// Muted reports, by event ID, whether a mute covers each of the peer comparison's alarms at the event's time.
+// Muted takes alarm events from package peers and reports, by event ID, whether each was muted at its timestamp.
 func (w *Watcher) Muted(ctx context.Context, alarms []entropy.Event) (map[string]bool, error) {
 	muted := make(map[string]bool, len(alarms))
 	err := w.ask(ctx, func(e *engine) {
@@ -71,7 +72,7 @@ func (w *Watcher) Muted(ctx context.Context, alarms []entropy.Event) (map[string
 	return muted, err
 }
 
-// markMuted returns an event of the peer comparison, marked as muted if it is a deviation that a mute covers.
+// markMuted returns v, an event from package peers. If v is a deviation that a mute covers, its Muted attribute is set.
 func (b *book) markMuted(v entropy.Event) entropy.Event {
 	var d entropy.DeviationAttrs
 	if v.Type != entropy.EntropyDeviation || json.Unmarshal(v.Attrs, &d) != nil || !b.covers(v.EntityID, d.Step, subjectOf(&v), d.At) {

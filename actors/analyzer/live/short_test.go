@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// shortJobs writes the events of granted jobs into a ledger.
+// shortJobs writes the events of short jobs into a ledger. The jobs are assigned through grants, which let a worker
+// queue them and start them by itself.
 type shortJobs struct {
 	*rig
 	at   time.Time
@@ -59,7 +60,8 @@ func (s *shortJobs) run(n int, end string) {
 	s.drain(s.at)
 }
 
-// found lets a minute pass, and returns the deviations of a channel. A replay must find the same.
+// found lets a minute pass, and returns the deviations of a channel. It also checks that a replay of the ledger finds
+// the same deviations.
 func (s *shortJobs) found(channel string) []entropy.Deviation {
 	s.at = s.at.Add(time.Minute)
 	s.tick(s.at)
@@ -82,7 +84,7 @@ func TestShortJobsAreObservedOnce(t *testing.T) {
 	s := newShortJobs(t)
 	before := s.engine.events
 	s.run(100, entropy.JobSucceeded)
-	if n := s.engine.events - before; n != 300 { // for its queue, its worker and its name
+	if n := s.engine.events - before; n != 300 { // three per job: for its queue, its worker and its name
 		t.Errorf("%d observations of 100 jobs", n)
 	}
 	if found := s.found(""); len(found) > 0 {
@@ -151,7 +153,8 @@ func TestGrantsMayWaitAndReturn(t *testing.T) {
 	}
 }
 
-// The rule restart-late-job needs the missing alarm of a hung job.
+// A hung job is hidden from the list of alarms, but must still produce a "missing" deviation, because the rule
+// restart-late-job matches that.
 func TestCanceledJobsRaiseNoAlarmAndHungOnesOnlyForRules(t *testing.T) {
 	s := newShortJobs(t)
 	for range 600 {

@@ -25,9 +25,9 @@ type rebuilt struct {
 	archived bool // it has learned the archive's history
 }
 
-// learn builds engines for Run, each of which knows more than the one before. The first has the
-// history and the newest rows, and is ready within seconds. If that left out recent rows, or the
-// archive was late, better ones follow while the analyzer is live.
+// learn builds engines from past events and hands them to Run. The first engine learns only the history (the newest
+// events of every series) and the newest ledger rows, so that it is ready within seconds. If that left out recent rows,
+// or the archive had not answered yet, learn builds more complete engines while the analyzer is already live.
 func (w *Watcher) learn(ctx context.Context) {
 	answers := make(chan []recall.Entry, 1)
 	var archived []recall.Entry

@@ -16,8 +16,9 @@ type waits struct {
 	ended   map[bookKey]analyzer.Ended
 }
 
-// staleAfter is the age beyond which a replay ignores an overdue event. With the default retention, the ledger
-// shows for this long whether it was reported. The limit keeps a retired job from being reported forever.
+// staleAfter is the age beyond which a replay does not report an overdue event. It equals the ledger's default
+// retention, after which the ledger no longer shows that the event was already reported. Without this limit, a retired
+// job would be reported again forever.
 const staleAfter = 90 * 24 * time.Hour
 
 func awaited(channel string) bool { return channel == analyzer.Late || channel == analyzer.Missing }
@@ -50,7 +51,8 @@ func (w *waits) closed(x *analyzer.Ended) {
 	delete(w.overdue, key)
 }
 
-// resumeWaits records the late or missing events, and the ends of their alarms, that the replay found but the ledger lacks.
+// resumeWaits records what the replay found but the ledger lacks: reports of late or missing events, and the ends of
+// such reports.
 func (e *engine) resumeWaits(w waits) {
 	for _, d := range e.book.all {
 		if !awaited(d.Channel) {

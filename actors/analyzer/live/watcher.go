@@ -246,8 +246,8 @@ func (w *Watcher) logAlarm(e *entropy.Event) {
 	}
 }
 
-// Raise records the peer comparison's deviation and recovery events as if the analyzer had produced them. It applies
-// the mutes, unless the watcher is too busy to answer within a second.
+// Raise records deviation and recovery events from package peers as if the analyzer had produced them. It marks the
+// deviations that a mute covers, unless the watcher is too busy to answer within a second.
 func (w *Watcher) Raise(ctx context.Context, events []entropy.Event) error {
 	events = slices.Clone(events)
 	brief, cancel := context.WithTimeout(ctx, time.Second)

@@ -50,7 +50,7 @@ type Mapper struct {
 	owners   boundedMap[*owner] // by name
 
 	runs     boundedMap[int] // number of consecutive short jobs, by name
-	underWay []*job          // deferred jobs that were assigned, and some that are no longer deferred
+	underWay []*job          // assigned jobs with job.deferred set; stale entries are removed lazily
 	source   string          // source system of the jobs in underWay
 }
 
@@ -61,7 +61,7 @@ type job struct {
 	tenant      string // "" if unknown
 	number      uint64
 	pending     time.Time
-	deferred    bool // its steps have not been observed; see shortRun
+	deferred    bool // its steps are held back from the analyzer; see short.go
 	*attempt         // nil while the job is only submitted, to save memory in a long queue
 }
 
@@ -71,8 +71,8 @@ type attempt struct {
 	assignment        string
 	assigned, started time.Time
 	running           bool
-	granted           bool // it waits at its worker for a slot
-	returned          bool // the worker gave the grant back
+	granted           bool // it was assigned in a batch (a grant), and may queue on its worker
+	returned          bool // the worker gave the job back without starting it
 }
 
 // names holds the entity IDs of a job's name, queue and worker.
@@ -95,8 +95,8 @@ type action struct {
 // Observations returns the observations for an event. The caller may retain them.
 func (m *Mapper) Observations(e *entropy.Event) []analyzer.Observation { return m.Append(nil, e) }
 
-// Append appends the observations of an event to all. They may begin with earlier steps of
-// its job; see [Mapper.Overdue].
+// Append appends the observations for an event to the given slice and returns it. They may begin with earlier steps of
+// the event's job that had been held back; see [Mapper.Overdue].
 func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer.Observation {
 	if m.jobs.limit == 0 {
 		m.jobs.limit = m.Limit
@@ -114,7 +114,7 @@ func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer
 	case entropy.KindAction:
 		all = append(all, m.action(e, id)...)
 	case entropy.KindWorker:
-		if e.Type != entropy.WorkerRestricted && e.Type != entropy.WorkerUnrestricted { // a remedy must not count as another anomaly
+		if e.Type != entropy.WorkerRestricted && e.Type != entropy.WorkerUnrestricted { // restrictions are responses to anomalies, so skip them
 			all = append(all, analyzer.Observation{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id})
 		}
 	case entropy.KindSchedule:

@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
-// After a long run of short jobs, the steps of one more such job add no information. Such a job is deferred: only the
-// end of its attempt is observed. If it does anything unusual, its steps are observed retroactively.
+// Once many jobs with the same name have succeeded quickly, the steps of the next one add no information. That job is
+// deferred: its steps are held back, and the analyzer sees only the end of its attempt. If the job does anything
+// unusual, the held-back steps are passed on after all.
 
 // shortRun is the number of consecutive quick successes after which jobs of that name are deferred. An unusual job
 // resets the count, so deferring inflates the learned rate of unusual jobs by at most 1/shortRun.
@@ -31,8 +32,8 @@ func (j *job) routine(e *entropy.Event, attrs *skim.JobAttrs) bool {
 	return false
 }
 
-// followRun decides whether to defer a job, before its event is applied. If the job stops being deferred, it appends
-// the job's earlier steps.
+// followRun counts consecutive short jobs and decides whether to hold back (defer) the steps of j. Call it before
+// applying e to the job. If e is unusual for a short job, followRun appends the steps held back so far.
 func (m *Mapper) followRun(all []analyzer.Observation, j *job, e *entropy.Event, attrs *skim.JobAttrs) []analyzer.Observation {
 	switch {
 	case j.name == "":
@@ -69,8 +70,8 @@ func (m *Mapper) dropFollowed() {
 	m.underWay = slices.DeleteFunc(m.underWay, func(j *job) bool { return !j.deferred })
 }
 
-// catchUp appends the steps that were deferred. The wait in the queue is not learned, so the submission step gets the
-// time at which that wait ended.
+// catchUp appends the job's steps that were held back. Time in the queue must not be learned, so the "submitted" step
+// is dated at the job's assignment, or now if it is still queued.
 func (j *job) catchUp(all []analyzer.Observation, now time.Time, source string) []analyzer.Observation {
 	if !j.deferred {
 		return all

@@ -17,11 +17,11 @@ type Case struct {
 	Since []time.Duration // time of each step, relative to the first
 }
 
-// mostWaits bounds the waits of a summary.
+// mostWaits limits the number of waits between steps that a summary lists.
 const mostWaits = 10
 
-// Summarize returns statistics for the cases and for their most frequent paths, at most variants of them. It ignores
-// cases without steps.
+// Summarize returns statistics for the cases and for their most frequent paths. The variants argument limits the number
+// of paths. Cases without steps are ignored.
 func Summarize(entity string, cases []Case, variants int) entropy.EntropyCases {
 	s := entropy.EntropyCases{Entity: entity, Waits: []entropy.EntropyWait{}, Variants: []entropy.EntropyVariant{}}
 	var took times

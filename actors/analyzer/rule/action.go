@@ -174,7 +174,7 @@ func (a *act) inEffect(t time.Time, effect time.Duration) bool {
 // there is no time limit.
 func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
 	if entropy.IsPeerChannel(d.Channel) {
-		return false // a peer comparison has independent evidence, and one tenant's remedy must not hide another's alarm
+		return false // package peers has its own evidence, and an action for one tenant must not hide another's alarm
 	}
 	for _, a := range e.touched["e:"+d.event.EntityID] {
 		if a.own() && a.inEffect(t, e.set.Effect) {
@@ -193,8 +193,8 @@ func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
 	return len(d.Examples) > 0 && !slices.ContainsFunc(d.Examples, func(c string) bool { return !e.caseAffected(c, t) })
 }
 
-// caseAffected reports whether a rule's action from before t affects the case item. Entropy's own case IDs contain the job
-// or action ID as a slash-separated element.
+// caseAffected reports whether an action that a rule decided on before t affects the case with the given ID. Entropy's
+// own case IDs contain the job or action ID as a slash-separated element.
 func (e *Engine) caseAffected(item string, t time.Time) bool {
 	own := func(c string) bool {
 		return slices.ContainsFunc(e.touched["c:"+c], func(a *act) bool { return a.own() && a.since.Before(t) })

@@ -90,16 +90,16 @@ type spell struct {
 	subject
 	began, last, ended time.Time
 	treated            *act     // nil if no action was requested
-	causes             []string // the IDs of the deviations whose suggestions expire with it
+	causes             []string // IDs of the deviation events whose suggestions expire when the spell ends
 }
 
-// mark is one deviation in an entity's trail.
+// mark is the time and surprisal of one deviation.
 type mark struct {
 	at   time.Time
 	bits float64
 }
 
-// trail is the last deviations of an entity, the oldest first.
+// trail holds the most recent deviations of an entity, oldest first.
 type trail struct {
 	entity, kind string
 	marks        []mark

@@ -17,12 +17,12 @@ const (
 	maxSpells      = 20_000 // deviations that have not ended
 	maxTrails      = 10_000 // entities
 	maxSuggestions = 10_000
-	maxCauses      = 16 // deviation IDs kept per spell
+	maxCauses      = 16 // event IDs kept per open deviation
 	maxActs        = 10_000
 	maxEnded       = 5_000  // deviations that have ended
-	maxWindow      = 10_000 // firings
+	maxWindow      = 10_000 // recent rule firings, kept for the rate limits
 	maxVerdicts    = 1_000  // per rule, command and kind
-	maxPeriods     = 100    // storms
+	maxPeriods     = 100    // action storms kept, and demotions kept per harmKey
 )
 
 // staleSpell is how long a deviation is tracked without a new report. By then the analyzer has adopted it as normal.
@@ -58,10 +58,10 @@ type Engine struct {
 	unjudged   []*act
 
 	storms []period
-	wanted time.Time // when a rule last tried to act during a storm
+	wanted time.Time // when a rule last tried to act while the storm guard blocked actions
 
 	harm    map[harmKey]*harm
-	verdict bool // a verdict has arrived since the last check for harm
+	verdict bool // an action was evaluated since the last check for harmful rules
 	remind  time.Time
 }
 
@@ -185,7 +185,7 @@ func (e *Engine) remember(d *deviation, t time.Time) {
 	e.trails.Put(tr.entity, tr)
 }
 
-// open starts or extends the spell for a deviation.
+// open starts tracking d as an open deviation (a spell), or updates the spell if d was reported before.
 func (e *Engine) open(d *deviation, t time.Time) {
 	k := d.subject()
 	s, ok := e.spells.Peek(k)
@@ -206,7 +206,7 @@ func (e *Engine) open(d *deviation, t time.Time) {
 	e.spells.Put(k, s)
 }
 
-// recover ends the spells that match a recovery event's step, channel and case. An empty channel matches all.
+// recover ends the open deviations that match a recovery event's step, channel and case. An empty channel matches all.
 func (e *Engine) recover(d *deviation, t time.Time) {
 	k := d.subject()
 	for channel := range e.openOf[k.entity] {
@@ -221,7 +221,7 @@ func (e *Engine) recover(d *deviation, t time.Time) {
 	}
 }
 
-// close ends a spell at t. If t is zero, the spell is discarded.
+// close records that an open deviation ended at t. If t is zero, the deviation is discarded instead.
 func (e *Engine) close(s *spell, t time.Time) {
 	e.spells.Remove(s.subject)
 	e.notOpen(s.subject)
@@ -250,8 +250,9 @@ func (e *Engine) notOpen(s subject) {
 	}
 }
 
-// Advance moves the clock to t. It fires rules whose hold time has elapsed, evaluates finished actions, and ends
-// storms. Each takes effect at its due time, regardless of when Advance is called.
+// Advance moves the clock to t. It fires the rules whose deviation has lasted for Rule.Hold, evaluates finished
+// actions, and lets rules act again after a storm (a burst of actions). Each change takes effect at its due time,
+// regardless of when Advance is called.
 func (e *Engine) Advance(t time.Time, live bool) (orders []Order) {
 	orders = e.fireDue(t, live)
 	if live {

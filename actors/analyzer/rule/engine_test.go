@@ -59,7 +59,7 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// proves E-5: a rule passes from idle to pending, fires, cools, and is idle again.
+// proves E-5: a rule goes from idle to pending, fires, waits out its cooldown, and is idle again.
 func TestMachine(t *testing.T) {
 	const file = `
 effect: 0s
@@ -191,8 +191,9 @@ func TestAtMost(t *testing.T) {
 	w.want("r suggest feed:0", "r suggest feed:1", "r suggest feed:2", "r suggest feed:x")
 }
 
-// proves E-5: side effects of the rules' own actions are counted but trigger no action. For affected entities this
-// holds during the effect window; for affected cases and caused events it always holds.
+// proves E-5: side effects of the rules' own actions are counted but trigger no action. For an entity that an action
+// affected, this holds until Set.Effect after the action. For a case that it affected, or an event that it caused,
+// there is no time limit.
 func TestOwnEffects(t *testing.T) {
 	const file = `
 entity_cooldown: 0s
@@ -256,7 +257,7 @@ rules:
 	}
 }
 
-// proves E-5: forged deviations and facts from outside change nothing.
+// proves E-5: the engine ignores external events that imitate deviations or its own recorded decisions.
 func TestOnlyTheFabricsOwn(t *testing.T) {
 	w := newWorld(t, acting)
 	w.deviate("feed:a", "send", "location", func(e *entropy.Event, _ map[string]any) { e.Source.System = "shop" })
@@ -277,7 +278,7 @@ func TestOnlyTheFabricsOwn(t *testing.T) {
 	}
 }
 
-// proves E-5: history that is imported is learned from, and not acted on.
+// proves E-5: rules count old deviations, such as those from imported history, but do not act on them.
 func TestHistory(t *testing.T) {
 	w := newWorld(t, acting)
 	w.deviate("feed:a", "send", "location", func(_ *entropy.Event, at map[string]any) { at["at"] = w.now.Add(-61 * time.Minute) })
@@ -412,7 +413,8 @@ rules:
 	}
 }
 
-// proves the e-value: it does not grow on average if half of the actions do harm, and grows if more do.
+// proves that the evidence of harm is a valid e-value: its mean stays 1 if half of the actions do harm, and it grows if
+// more do.
 func TestEvidence(t *testing.T) {
 	for n := range 40 {
 		mean, choose := 0.0, 1.0
@@ -501,7 +503,7 @@ rules:
 	}
 }
 
-// BenchmarkSpells measures a deviation and its end while thousands of the same entity are open.
+// BenchmarkSpells measures the cost of opening and ending a deviation while the same entity has thousands of others open.
 func BenchmarkSpells(b *testing.B) {
 	s, err := Parse(Standard())
 	if err != nil {

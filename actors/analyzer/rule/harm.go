@@ -20,7 +20,8 @@ type harmKey struct {
 	Kind    string `json:"kind"` // entity kind
 }
 
-// harm holds the verdicts and demotions for one harmKey.
+// harm records whether the actions of one harmKey made things better or worse, and when their rule was demoted. The
+// actions of a demoted rule need a user's approval.
 type harm struct {
 	verdicts []verdict
 	reset    time.Time   // verdicts up to this time are ignored
@@ -40,8 +41,8 @@ const (
 	same   = "same"
 )
 
-// harmful is the e-value at which a rule is demoted. By Ville's inequality, at most one harmless rule in ten ever
-// reaches it, however often it is tested.
+// harmful is the strength of evidence (the e-value from the function evidence) at which a rule is demoted, so that its
+// actions need approval. By Ville's inequality, at most one harmless rule in ten ever reaches it, however often it is tested.
 const harmful = 10
 
 // judgedAttrs holds the attributes of an entropy.rule.judged event: the total bits of the entity's deviations in the
@@ -210,8 +211,9 @@ func (a *act) harmKey() harmKey {
 	return harmKey{a.suggestion.Rule, a.command, kind}
 }
 
-// judgeAct measures how the entity's deviation bits changed across an action, and compares that with the control
-// group.
+// judgeAct decides whether an action made its entity better or worse. It sums the surprisal of the entity's deviations
+// before and after the action. It then compares the change with that of the control group: the entities of the same
+// kind that no rule acted on.
 func (e *Engine) judgeAct(a *act, t time.Time) Order {
 	s := a.suggestion
 	k := a.harmKey()
@@ -224,7 +226,7 @@ func (e *Engine) judgeAct(a *act, t time.Time) Order {
 	if tr, ok := e.trails.Peek(s.Entity); ok {
 		at.Before, at.After = change(tr)
 	}
-	at.Before = max(at.Before, s.Bits) // the triggering deviation counts as before, whatever its timestamp
+	at.Before = max(at.Before, s.Bits) // count the triggering deviation in at.Before, whatever its timestamp
 	for entity, tr := range e.trails.OldestFirst() {
 		treated := slices.ContainsFunc(e.touched["e:"+entity], func(b *act) bool {
 			return b.own() && b.since.Before(t) && (b.ended.IsZero() || b.ended.After(a.since.Add(-e.set.Judge)))

@@ -11,8 +11,8 @@ import (
 // machineKey identifies the state machine of one rule for one entity.
 type machineKey struct{ rule, entity string }
 
-// machine is a rule's state for one entity: pending or cooling down. An idle pair has no machine, and firing is
-// instantaneous.
+// machine is a rule's state for one entity. The rule is either pending (it has matched but not yet fired) or cooling
+// down after firing. At other times there is no machine.
 type machine struct {
 	key     machineKey
 	since   time.Time
@@ -20,8 +20,8 @@ type machine struct {
 	due     time.Time // when it fires unless the entity recovers; zero if it counts matches instead
 	last    time.Time
 	matches int
-	first   *deviation // the deviation that started the hold
-	began   time.Time  // start of that deviation's spell
+	first   *deviation // the deviation that must last for Rule.Hold
+	began   time.Time  // when that deviation was first reported
 }
 
 // Why a rule that matched did not fire.
@@ -100,7 +100,8 @@ func (m *machine) Before(o *machine) bool {
 	return cmp.Or(m.due.Compare(o.due), cmp.Compare(m.key.entity, o.key.entity), cmp.Compare(m.key.rule, o.key.rule)) < 0
 }
 
-// held fires a machine whose hold time has elapsed, unless the deviation has ended or is an action's side effect.
+// held fires a rule that has waited for Rule.Hold, unless the deviation has ended meanwhile or is a side effect of a
+// rule's action.
 func (e *Engine) held(m *machine, live bool) []Order {
 	e.machines.Remove(m.key)
 	r := e.set.rule(m.key.rule)
@@ -161,7 +162,8 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 	return append(orders, o)
 }
 
-// guard lowers a suggestion's mode to the one allowed at t, or returns the reason to suppress the suggestion.
+// guard applies the rate limits and other safety checks to a suggestion at t. It may make the suggestion's mode less
+// automatic, for example "suggest" instead of "act". If the suggestion must be dropped, it returns the reason.
 func (e *Engine) guard(r *Rule, s *entropy.Suggestion, t time.Time, live bool) (orders []Order, why string) {
 	if r.AtMost.AtMost > 0 && e.fired(r.AtMost.Per, t, func(f *firing) bool { return f.rule == r.Name }) >= r.AtMost.AtMost {
 		return nil, limitCause
@@ -195,7 +197,7 @@ func (e *Engine) lower(s *entropy.Suggestion, to entropy.RuleMode, because strin
 	s.Mode, s.Because = to, because
 }
 
-// firing is one suggestion, for the guards.
+// firing records that a rule made a suggestion, or that a user accepted one. The rate limits count these records.
 type firing struct {
 	at                   time.Time
 	rule, entity, target string
@@ -203,8 +205,9 @@ type firing struct {
 	command              string
 }
 
-// storms reports whether a firing counts toward a storm. A remedy does not: it has its own
-// guards, and a tenant could otherwise switch off all rules with jobs that fail or hang.
+// storms reports whether a firing counts toward the limit on bursts of actions (storms). The commands listed in
+// isRemedy do not count. They have their own limits, and a tenant could otherwise stop all rules from acting by
+// submitting jobs that fail or hang.
 func (f *firing) storms() bool { return f.acting && !isRemedy(f.command) }
 
 func isRemedy(command string) bool {

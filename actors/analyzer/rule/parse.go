@@ -151,7 +151,7 @@ func (r *reader) duration(what string, to *time.Duration) func(*yaml.Node) {
 	}
 }
 
-// limit reads "5 per 1h".
+// limit returns a parser for a rate limit such as "5 per 1h".
 func (r *reader) limit(what string, to *Limit) func(*yaml.Node) {
 	return func(n *yaml.Node) {
 		count, per, ok := strings.Cut(n.Value, " per ")

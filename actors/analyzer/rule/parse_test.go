@@ -137,7 +137,8 @@ rules:
 	}
 }
 
-// proves E-5: the built-in rules only suggest actions, except for the remedies.
+// proves E-5: the built-in rules only suggest actions, except for the remedies for failing workers, slow workers and
+// stuck jobs.
 func TestStandard(t *testing.T) {
 	s, err := Parse(Standard())
 	if err != nil {

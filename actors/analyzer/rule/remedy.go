@@ -7,14 +7,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// The peer comparison bases its deviations on the jobs of a single tenant, so a general rule for worker anomalies must
-// not act on them. They are matched only against remedies. A remedy is a rule whose condition mentions a peer
-// comparison channel, as in channel == "slow" or channel in ["slow"].
+// namesPeerChannel matches a condition that names the channel "failing", "slow" or "stuck", as in channel == "slow" or
+// channel in ["slow"]. A rule with such a condition is called a remedy, and only remedies see the deviations from package
+// peers. Those deviations rest on the jobs of a single tenant, so a general rule for worker anomalies must not act on them.
 
 var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
 	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
 
-// HasRemedies reports whether any rule is a remedy, which is a rule for the deviations of the peer comparison.
+// HasRemedies reports whether any rule is a remedy: a rule for the failing workers, slow workers or stuck jobs that
+// package peers reports.
 func (s *Set) HasRemedies() bool {
 	return slices.ContainsFunc(s.Rules, func(r *Rule) bool { return r.remedy })
 }

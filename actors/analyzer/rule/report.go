@@ -54,7 +54,7 @@ func (e *Engine) entities(r *Rule, t time.Time) []entropy.RuleEntityState {
 	return all
 }
 
-// Storming reports whether the storm guard limits all rules to suggestions at t.
+// Storming reports whether, at t, rules may only suggest actions because they recently requested too many; see [Storm].
 func (e *Engine) Storming(t time.Time) bool { return e.stormAt(t) }
 
 // Deviations returns the number of deviations evaluated.

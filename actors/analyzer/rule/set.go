@@ -70,7 +70,7 @@ type Rule struct {
 	Do         Do
 
 	when   *condition
-	remedy bool // see remedy.go
+	remedy bool // the condition names a channel of package peers; see remedy.go
 }
 
 // Do is the template for a rule's action.

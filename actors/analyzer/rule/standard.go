@@ -5,6 +5,6 @@ import _ "embed"
 //go:embed standard.yaml
 var standard []byte
 
-// Standard returns the text of the rules that are in force when there is no file:
-// they apply remedies, and otherwise only suggest.
+// Standard returns the text of the rules that apply when there is no rule file. They act automatically on failing
+// workers, slow workers and stuck jobs, and only make suggestions for other anomalies.
 func Standard() []byte { return standard }

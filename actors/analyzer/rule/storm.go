@@ -12,7 +12,8 @@ import (
 // Everything is the entity of events about all rules.
 const Everything = "rules:all"
 
-// period is the duration of a storm. until is zero while it lasts.
+// period is the time span of a storm: a burst of actions, during which rules may only suggest. The until field is zero
+// while the storm lasts.
 type period struct{ from, until time.Time }
 
 // stormAttrs holds the attributes of an entropy.rule.storm event.

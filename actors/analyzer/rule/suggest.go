@@ -156,8 +156,7 @@ func (e *Engine) answer(typ string, s *entropy.Suggestion, by, message string, t
 	return o
 }
 
-// withdraw expires the open suggestions of a spell that has ended. Accepting one could restart
-// work that is over.
+// withdraw expires the open suggestions for a deviation that has ended. Accepting one could restart work that is over.
 func (e *Engine) withdraw(x *spell) {
 	for _, id := range x.causes {
 		for _, r := range e.set.Rules {

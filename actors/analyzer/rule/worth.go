@@ -16,10 +16,12 @@ type worthKey struct{ command, kind, channel string }
 
 // worth returns the precision and recall of the actions, by command, kind and channel.
 //
-// An action is good if its deviation's remaining duration, from the request on, was below the median for untreated
-// deviations of the same kind, channel and age. Precision is the fraction of comparable actions that were good.
-// Recall is the number of good actions divided by the deviations that needed one: those with a good action, plus the
-// untreated ones that outlasted the median time to a request.
+// An action is good if its deviation ended sooner after the request than it probably would have without the action. The
+// benchmark is the median remaining duration of deviations of the same kind and channel that reached the same age and
+// got no action. Precision is the fraction of good actions among those that have such a benchmark.
+//
+// Recall is the number of good actions divided by the number of deviations that needed an action. A deviation needed
+// one if it got a good action, or if it got none and outlasted the median age at which actions are requested.
 func (e *Engine) worth() []entropy.WorthReport {
 	untreated := make(map[worthKey][]float64) // seconds
 	treated := make(map[worthKey][]*spell)

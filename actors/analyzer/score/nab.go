@@ -32,8 +32,7 @@ type Series struct {
 	Scores  []float64
 }
 
-// Probation returns how many rows at the start of n are not scored: 15 %, at
-// most 750.
+// Probation returns how many initial rows of a series with n rows are not scored: 15%, but at most 750.
 func Probation(n int) int { return int(min(math.Floor(0.15*float64(n)), 750)) }
 
 // row is one scorable row of a series.
@@ -86,9 +85,8 @@ func NAB(set []Series, p Profile, threshold float64) NABResult {
 	return r
 }
 
-// BestNAB returns the result at the threshold that scores highest on the set,
-// which is how the published scores were taken: one threshold for the whole
-// set, chosen on the set.
+// BestNAB returns the result at the threshold that gives the highest score on the set. The published scores were
+// obtained the same way, with a single threshold tuned on the data being scored.
 func BestNAB(set []Series, p Profile) NABResult {
 	rows, windows := scorable(set, p)
 	slices.SortStableFunc(rows, func(a, b row) int { return cmpFloat(b.score, a.score) })

@@ -9,7 +9,7 @@ import (
 
 var day = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
 
-// series returns a series of n minutes with windows given as rows.
+// series returns a series of n rows, one per minute. Each anomaly window is given as its first and last row.
 func series(n int, scores map[int]float64, windows ...[2]int) Series {
 	s := Series{Name: "a", Scores: make([]float64, n)}
 	for i := range n {
@@ -96,7 +96,7 @@ func TestDriftMatching(t *testing.T) {
 	}
 }
 
-// proves E-7: precision, recall and F1 of weighted cases.
+// proves E-7: precision, recall and F1 take the weights of the cases into account.
 func TestSequences(t *testing.T) {
 	v := []Verdict{{3, true, 1}, {2, false, 2}, {1, true, 1}, {-1, true, 1}, {-2, false, 10}}
 	r := Sequences(v)

@@ -94,8 +94,8 @@ func (m *Model) UnlearnCase(steps []string) {
 	m.Unlearn(c, End)
 }
 
-// LearnCounts counts how often each step occurs in a whole case, whose
-// transitions were learned one by one.
+// LearnCounts learns how often each step occurs in a whole case. Unlike LearnCase, it leaves out the transitions, so it
+// suits a case whose transitions were already learned one by one.
 func (m *Model) LearnCounts(steps []string) {
 	symbols := make([]Symbol, 0, 32)
 	for _, step := range steps {

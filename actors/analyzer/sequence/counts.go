@@ -2,10 +2,12 @@ package sequence
 
 import "slices"
 
-// Counts learns how often each step occurs in the cases of a kind. It scores a count relative to the neighboring count:
-// of the cases that got this far, how many had one more occurrence, or one fewer? The end of a long tail is therefore
-// unsurprising, while an extra occurrence is surprising if all cases have the same number. Unusual cases are learned
-// too, since their share stays small. The zero value is ready to use. It is not safe for concurrent use.
+// Counts learns how often each step occurs in the cases of a kind. It scores a count against the neighboring count: of the
+// cases that had a step n times, how many had it once more? Low counts are scored likewise. A high count is therefore
+// unsurprising if the counts taper off gradually, but one extra occurrence is surprising if all cases have the same number.
+//
+// Unusual cases are learned too, since their share stays small. The zero value is ready to use. It is not safe for
+// concurrent use.
 type Counts struct {
 	begun, ended float64
 	tables       []countShares // by symbol
@@ -89,8 +91,9 @@ func occurrence(steps []Symbol, i int) (n int) {
 	return n
 }
 
-// Seldom calls f for each distinct step of a case, and for each step that it lacks but most cases have. times is the
-// step's count, and share is the minimum of P(count <= m | count <= m+1) over all m >= times.
+// Seldom finds the steps that a case has unusually few times. It calls f for each distinct step of the case, and for
+// each step that the case lacks but most cases have. f receives the step's count (times) and a share that is small if
+// so low a count is rare: the minimum of P(count <= m | count <= m+1) over all m >= times.
 func (c *Counts) Seldom(steps []Symbol, f func(s Symbol, times int, share float64)) {
 	for i, s := range steps {
 		if n := occurrence(steps, i); n > 0 {
@@ -130,8 +133,8 @@ func (t *countShares) seldom(ended float64, times int) (least float64) {
 	return least
 }
 
-// Most returns how often a step occurs in most cases that had it, and the share of all
-// cases that had it at all.
+// Most returns a step's most common number of occurrences among the cases that had it, and the fraction of all ended
+// cases that had it.
 func (c *Counts) Most(s Symbol) (times int, share float64) {
 	t := c.table(s)
 	best := float32(0)

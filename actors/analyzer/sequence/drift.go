@@ -78,7 +78,7 @@ type Drift struct {
 	chance chance
 }
 
-// profile is a case as counts of transitions, in order of their ids.
+// profile holds how often each transition occurs in one case, sorted by transition ID.
 type profile []pairCount
 
 type pairCount struct {
@@ -134,8 +134,8 @@ func (d *Drift) Replace(n int, steps []string) {
 	}
 }
 
-// consider tests a point and tracks the peak. It returns the peak once a window has passed without a higher one, or
-// the statistic has fallen by half.
+// consider tests for a change at the given case number, and keeps the strongest candidate so far in d.peak. It returns
+// that candidate once a window has passed without a stronger one, or the statistic has fallen by half.
 func (d *Drift) consider(point int) *Change {
 	var confirmed *Change
 	if d.peak != nil && point-d.peak.Case >= d.config.Window {
@@ -185,8 +185,8 @@ func (d *Drift) profile(steps []string) profile {
 	return p
 }
 
-// chance caches the null distribution of G. points is the number of further tests that may reuse it, because they
-// share most of their cases.
+// chance caches the distribution that the G statistic has if nothing changed. Consecutive tests share most of their
+// cases, so they can reuse it; the points field is the number of reuses left.
 type chance struct {
 	mean, variance float64
 	points         int
@@ -257,7 +257,8 @@ func newContrast(d *Drift) *contrast {
 	return t
 }
 
-// arrange assigns the first half of the permutation order to the first window.
+// arrange counts the transitions of the first window as if it held the cases whose indexes are in the first half of the
+// given permutation.
 func (t *contrast) arrange(order []int) {
 	clear(t.first)
 	for _, i := range order[:t.drift.config.Window] {

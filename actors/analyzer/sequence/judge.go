@@ -13,9 +13,11 @@ const FalseAlarms = 0.001
 const folds = 10
 
 // Judge classifies cases as normal or abnormal after training on normal cases only. A case has three scores: its most
-// surprising transition, its most surprising step count, and the mean surprisal of its transitions. Each threshold is
-// set so that FalseAlarms/3 of the held-out normal cases exceed it. If the training set is too small to resolve that
-// rate, the threshold is raised by the missing bits. Neither thresholds nor rate are tuned on test data.
+// surprising transition, its most surprising step count, and the mean surprisal of its transitions.
+//
+// Each threshold is set so that FalseAlarms/3 of the held-out normal cases exceed it. If the training set is too small
+// to measure so low a rate, the threshold is the highest score seen, plus one bit for each doubling that the set would
+// need. Neither the thresholds nor the rate are tuned on test data.
 type Judge struct {
 	Model  *Model
 	limits [3]float64
@@ -75,7 +77,8 @@ func CrossValidate(c Config, normal [][]string) (*Judge, []HeldOut) {
 	return all, parts
 }
 
-// limit returns the threshold that a fraction rate of values exceeds, extrapolating if there are too few.
+// limit returns the threshold that the given fraction (rate) of the values exceeds. It extrapolates if there are too
+// few values.
 func limit(values []float64, rate, scale float64) float64 {
 	if len(values) == 0 {
 		return math.Inf(1)

@@ -171,8 +171,8 @@ func (m *Model) Expect(c Context, n int) []Expected {
 	return all[:min(n, len(all))]
 }
 
-// Likely returns the steps that have followed the longest known suffix of a context, sorted by symbol. It omits those
-// with a probability below least.
+// Likely returns the steps that have followed the longest known suffix of a context, sorted by symbol. It omits steps
+// whose probability is below the given minimum.
 func (m *Model) Likely(c Context, least float64) []Expected {
 	var s *successors
 	for d := m.config.Order; d >= 0 && s == nil; d-- {

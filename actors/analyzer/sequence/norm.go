@@ -36,9 +36,11 @@ func (n *Norm) P(c CaseSurprise, channel Channel) float64 {
 	return n.tails[channel].P(n.evidence(c, channel))
 }
 
-// evidence returns the bits of evidence against a case being normal in one channel. For ByWhole, this is its
-// excess. One swap of concurrent steps makes several transitions surprising, so the excess is scaled down until it
-// scatters no more than a calibrated surprisal, whose standard deviation is 1 / ln 2.
+// evidence returns the bits of evidence against a case being normal in one channel.
+//
+// For ByWhole, it starts from the amount by which the case's total surprisal exceeds the usual total. That overstates
+// the evidence, because one swap of concurrent steps makes several transitions surprising. The amount is therefore
+// scaled down until its standard deviation is at most 1/ln 2, which is that of -log2 p for a uniform p-value.
 func (n *Norm) evidence(c CaseSurprise, channel Channel) float64 {
 	switch channel {
 	case ByOrder:

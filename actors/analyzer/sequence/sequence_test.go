@@ -34,7 +34,7 @@ func TestProbabilitiesSumToOne(t *testing.T) {
 	})
 }
 
-// proves E-2: surprisals of a known process, worked out by hand.
+// proves E-2: the surprisals of a known process match values derived from the formula.
 func TestSurprisalKnownAnswers(t *testing.T) {
 	m := New(Config{Order: 1})
 	for range 999 {
@@ -46,8 +46,8 @@ func TestSurprisalKnownAnswers(t *testing.T) {
 	if s := m.Surprisal(ctx, b); s > 0.01 {
 		t.Errorf("what always follows: %v bits", s)
 	}
-	// After a: 999 b, one successor. p(a|a) = 1 p0(a) / 1000, and p0(a) =
-	// (999 + 3/4) / (2997 + 3): four outcomes with the unseen one.
+	// Step a was followed 999 times, always by b, so p(a|a) = p0(a) / (999 + 1). Without context, p0(a) = (999 + 3/4) /
+	// (2997 + 3): three of the four possible symbols (a, b, end, unknown) occurred, 999 times each.
 	if got, want := m.Surprisal(ctx, a), -math.Log2((999+0.75)/3000/1000); math.Abs(got-want) > 1e-9 {
 		t.Errorf("what never follows: %v bits, want %v", got, want)
 	}
@@ -78,8 +78,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// process returns n cases of a small process with a choice and a loop, the
-// choice falling on b with probability p.
+// process returns n cases of a small process that loops over a choice between steps b and c. It chooses b with probability p.
 func process(r *stat.Rand, n int, p float64) [][]string {
 	all := make([][]string, n)
 	for i := range all {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The views. Each defines a residual by which a value is scored.
+// A view is one way to measure how unusual a value is. Each view computes a residual, which is compared with that
+// view's earlier residuals.
 const (
 	level    = iota // distance from the slow mean
 	jump            // distance from the previous value

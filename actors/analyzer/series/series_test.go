@@ -45,7 +45,7 @@ func TestCalmSeries(t *testing.T) {
 	}
 }
 
-// proves E-2: a level shift and a spike each raise exactly one alarm, immediately.
+// proves E-2: a level shift and a spike each raise an alarm within ten values, and none after that.
 func TestBreaks(t *testing.T) {
 	r := stat.NewRand(2)
 	for name, change := range map[string]func(i int) float64{

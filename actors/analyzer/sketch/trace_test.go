@@ -30,7 +30,7 @@ func TestTrace(t *testing.T) {
 		}
 	}
 	var long Trace
-	for i := range 2000 { // years
+	for i := range 2000 { // one value a day, for over five years
 		long.Add(start.Add(time.Duration(i)*24*time.Hour), float64(i))
 	}
 	points := slices.Collect(long.Points())

@@ -20,9 +20,8 @@ func Entropy(counts []float64) float64 {
 	return max(0, math.Log2(n)-s/n)
 }
 
-// MillerMadow returns the plug-in entropy plus the first-order correction of
-// its bias, (K-1) / (2 n ln 2) bits for K outcomes seen in n observations
-// (Miller 1955). It is one expression, which SQL can repeat.
+// MillerMadow returns the plug-in entropy plus the first-order correction of its bias, (K-1) / (2 n ln 2) bits for K outcomes
+// seen in n observations (Miller 1955). The formula is simple enough for SQL queries to compute the same value.
 func MillerMadow(counts []float64) float64 {
 	n, k := total(counts)
 	if n <= 0 {
@@ -106,10 +105,9 @@ func Surprisal(p float64) float64 {
 // outrank everything else for ever.
 const MaxBits = 64
 
-// JensenShannon returns the weighted Jensen-Shannon divergence of two vectors
-// of counts over the same outcomes, in bits (Lin 1991): H(pooled) minus the
-// weighted mean of the entropies, each sample weighing by its total. Times
-// 2 ln 2 and the number of observations it is the two-sample G statistic.
+// JensenShannon returns the weighted Jensen-Shannon divergence of two vectors of counts over the same outcomes, in bits
+// (Lin 1991). This is the entropy of the pooled counts minus the mean of the two entropies, weighted by sample size.
+// Multiplying it by 2 ln 2 and by the number of observations gives the two-sample G statistic.
 func JensenShannon(a, b []float64) float64 {
 	na, _ := total(a)
 	nb, _ := total(b)

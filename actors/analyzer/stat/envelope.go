@@ -18,7 +18,7 @@ type Envelope struct {
 	total   float64
 	beyond  float64 // by how many bits the tail is heavier than 2^-bits
 	learned int
-	used    int // the buckets from here on are empty
+	used    int // all buckets from this index on are empty
 }
 
 // N returns the decayed number of values learned.
@@ -60,8 +60,9 @@ func (e *Envelope) fit() {
 	}
 }
 
-// P returns the probability that a normal observation has at least this surprisal. It is the larger of the empirical
-// fraction and a fitted upper bound that halves with each bit, like the tail of a calibrated surprisal.
+// P returns the probability that a normal observation has at least this surprisal. It is the larger of the observed
+// fraction and a fitted upper bound. The bound halves with each further bit, as the probability would if the surprisals
+// came from exact p-values.
 func (e *Envelope) P(bits float64) float64 {
 	var as float64
 	for _, w := range e.counts[min(e.used, envelopeBucket(bits)):e.used] {

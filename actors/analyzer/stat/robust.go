@@ -15,10 +15,9 @@ func Median(values []float64) float64 {
 	return middle(s)
 }
 
-// MedianMAD returns the median of values and 1.4826 times their median
-// absolute deviation from it, which estimates the standard deviation where the
-// values are normal and is moved by neither a few outliers nor a few
-// contaminated windows (Hampel 1974).
+// MedianMAD returns the median of values, and 1.4826 times their median absolute deviation. For normally distributed
+// values, the second result estimates the standard deviation. A few outliers, such as anomalous windows, barely affect
+// either result (Hampel 1974).
 func MedianMAD(values []float64) (median, scale float64) {
 	if len(values) == 0 {
 		return 0, 0

@@ -15,9 +15,9 @@ func near(t *testing.T, name string, got, want, tolerance float64) {
 	}
 }
 
-// proves E-2: entropies of constructed distributions to 1e-9.
+// proves E-2: the entropies of constructed distributions match their known values to within 1e-9.
 func TestEntropyKnownAnswers(t *testing.T) {
-	geometric := make([]float64, 40) // p = 1/2, 1/4, ...: 2 bits, less what is cut off
+	geometric := make([]float64, 40) // p = 1/2, 1/4, ...; the infinite series has exactly 2 bits
 	for i := range geometric {
 		geometric[i] = math.Exp2(float64(39 - i))
 	}
@@ -40,16 +40,15 @@ func TestEntropyKnownAnswers(t *testing.T) {
 		near(t, tt.name, Entropy(tt.counts), tt.want, 1e-9)
 	}
 	near(t, "Miller-Madow", MillerMadow([]float64{4, 2, 2}), 1.5+2/(16*math.Ln2), 1e-9)
-	// (1/4 log2^2 1/4) twice + 1/2 log2^2 1/2 = 2.5; less 1.5^2; over 8.
+	// For p = 1/2, 1/4, 1/4, the sum of p*(log2 p)^2 is 2.5 and H is 1.5, so the variance is (2.5 - 1.5^2) / 8.
 	near(t, "variance", EntropyVariance([]float64{4, 2, 2}), 0.25/8, 1e-12)
 	near(t, "variance of alike", EntropyVariance([]float64{3, 3, 3}), 0, 1e-12)
-	// G(1) = psi(1) - (psi(1) - psi(1/2))/2 = -gamma - ln 2; of n singletons
-	// H = ln n - G(1).
+	// If n outcomes occur once each, H = ln n - G(1), where G(1) = psi(1) - (psi(1) - psi(1/2))/2 = -gamma - ln 2.
 	near(t, "Grassberger of singletons", Grassberger([]float64{1, 1, 1, 1}), (math.Log(4)+0.57721566490153286+math.Ln2)/math.Ln2, 1e-9)
 }
 
-// proves E-2: at 20 observations Grassberger's and Miller and Madow's
-// corrections remove most of the plug-in's bias.
+// proves E-2: with 20 observations, the Grassberger and Miller-Madow corrections each remove most of the bias of the
+// uncorrected entropy estimate.
 func TestCorrectionsRemoveBias(t *testing.T) {
 	p := []float64{8, 7, 6, 5, 4, 3, 2, 2, 1, 1, 1}
 	truth, r := Entropy(p), NewRand(1)
@@ -81,8 +80,7 @@ func sum(v []float64) (s float64) {
 	return s
 }
 
-// proves E-4: the tails of the distributions that the tests use, against
-// published values and closed forms.
+// proves E-4: the tail probabilities that the statistical tests use match published values and closed forms.
 func TestTails(t *testing.T) {
 	near(t, "normal 1.96", NormalTail(1.959963984540054), 0.025, 1e-12)
 	near(t, "two-sided", TwoSided(-1.959963984540054), 0.05, 1e-12)
@@ -113,7 +111,7 @@ func TestBinomialAgainstSum(t *testing.T) {
 	})
 }
 
-// proves E-2, E-4: bounds and identities that hold for all counts.
+// proves E-2, E-4: entropy and divergence satisfy their known bounds and identities for any counts.
 func TestEntropyProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 30).Draw(t, "outcomes")

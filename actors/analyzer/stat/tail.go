@@ -123,8 +123,8 @@ func notZero(x float64) float64 {
 	return x
 }
 
-// BetaBinomialTails returns P(X >= k) and P(X <= k) of the beta-binomial
-// distribution: of n trials whose common probability is Beta(a, b).
+// BetaBinomialTails returns P(X >= k) and P(X <= k), where X is the number of successes in n trials whose common
+// success probability is drawn from Beta(a, b).
 func BetaBinomialTails(k, n int, a, b float64) (upper, lower float64) {
 	if n <= 0 || a <= 0 || b <= 0 {
 		return 1, 1

@@ -35,8 +35,8 @@ func Analyze(events iter.Seq[entropy.Event]) Alarms {
 	return Alarms{o.Alarms(entropy.DeviationFilter{Bounded: true, Recent: true}), o.Alarms(entropy.DeviationFilter{Bounded: true, Sensitive: true, Recent: true})}
 }
 
-// Raised analyzes events like [Analyze], but returns every alarm that was raised, oldest
-// first, including those that were withdrawn later. All scores count these.
+// Raised analyzes events like [Analyze], but returns every alarm that was raised, oldest first, including those that
+// were withdrawn later. The alarm scores in this file are based on this list.
 func Raised(events iter.Seq[entropy.Event]) (alarms Alarms) {
 	var all []entropy.Deviation
 	o := live.NewOffline(live.Config{}, imported)
@@ -66,13 +66,13 @@ func analyze(o *live.Offline, events iter.Seq[entropy.Event]) {
 
 // Event builds an event for an entity's step. id is the case ID and may be empty.
 func Event(entity, step, id string, at time.Time, attrs any) entropy.Event {
-	b, _ := json.Marshal(attrs) // a map of numbers
+	b, _ := json.Marshal(attrs) // callers pass maps of numbers, which encode without error
 	return entropy.Event{ID: entropy.NewID(), TS: at, Type: "trial", EntityID: entity, CorrelationID: id,
 		Source: entropy.Source{System: "trial"}, Tags: map[string]string{"step": step}, Attrs: b}
 }
 
-// ValueAlarms scores the alarms about series of numbers by the rules of NAB: a row
-// counts as flagged when an alarm was given at its time.
+// ValueAlarms scores the alarms about numeric series by the rules of the Numenta Anomaly Benchmark (NAB). A row counts
+// as flagged if an alarm was raised at its time.
 func ValueAlarms(set []score.Series, p score.Profile) (r [settings]score.NABResult) {
 	var scored [settings][]score.Series
 	for _, s := range set {
@@ -128,7 +128,8 @@ func ByTime(events []entropy.Event) {
 	slices.SortStableFunc(events, func(a, b entropy.Event) int { return a.TS.Compare(b.TS) })
 }
 
-// InTurn rewrites the timestamps of a log so that its cases run one after another, as the published comparison assumes.
+// InTurn rewrites the timestamps of a log so that its cases run one after another. The published comparison of drift
+// detectors (see [score.Tolerance]) assumes that they do.
 func InTurn(events []entropy.Event) {
 	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 	for i := range events {
@@ -180,7 +181,7 @@ func FalseAlarms(seed uint64) (alarms [settings]int, days float64) {
 			if e.Case == "" {
 				series[[2]string{e.Entity, e.Step}] = true
 			} else {
-				series[[2]string{"", e.Step}] = true // its entity is the case itself
+				series[[2]string{"", e.Step}] = true // each case has its own entity, so count one series per step
 			}
 			attrs := map[string]any{}
 			if e.Took > 0 {

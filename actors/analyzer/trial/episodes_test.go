@@ -78,8 +78,8 @@ func TestLeadTimeTriples(t *testing.T) {
 	}
 }
 
-// proves E-3, E-4: a climb is compared with the time before it began. It is one episode, which
-// escalates as it grows and ends when the number is back.
+// proves E-3, E-4: a steadily rising value is compared with the values from before the rise. It causes one lasting
+// alarm, which escalates as the value grows and ends when the value returns to normal.
 func TestClimbEscalates(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		s := newStream()

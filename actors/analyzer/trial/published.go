@@ -61,9 +61,11 @@ type Verdict struct {
 	Why  sequence.CaseSurprise
 }
 
-// Sequences trains a [sequence.Judge] on train and scores the normal and abnormal cases. If normal is empty, it
-// estimates the result by cross-validation: each fold's model scores its held-out cases and a share of the abnormal
-// ones, and the held-out cases are weighted to a total of normals.
+// Sequences trains a [sequence.Judge] on the training cases and scores the normal and abnormal ones.
+//
+// If no normal cases are given, it uses cross-validation instead. Each fold's model scores the training cases that it
+// did not learn, and a share of the abnormal cases. The normals argument is the number of normal cases that the
+// training cases stand for, and sets their total weight.
 func Sequences(train, normal, abnormal []score.Case, normals int) []Verdict {
 	judge, parts := sequence.CrossValidate(sequence.Config{}, steps(train))
 	var all []Verdict

@@ -16,7 +16,7 @@ import (
 
 var monday = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
 
-// stream collects events; took is how long a run took, in ms.
+// stream collects the events of a test. Its took method adds a run with a duration in milliseconds.
 type stream struct {
 	events []entropy.Event
 	rand   *stat.Rand
@@ -186,12 +186,12 @@ func TestBuildsOnWorkdays(t *testing.T) {
 	}
 }
 
-// proves E-4: in a firm in which nothing is wrong, with unequal suppliers, weekends, rare
-// jobs, busy ends of quarters and sensors, there is at most one alarm in 1,000 series-days.
+// proves E-4: a simulated company without faults gets at most one alarm in 1,000 series-days. Its events include fast
+// and slow suppliers, weekends, rare jobs, sensor readings, and a rush at the end of each quarter.
 func TestQuietFirm(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	if testenv.Tier() == testenv.TierQuick {
-		// The 10 days that count are fewer than 1,000 series-days, so the bound allows no alarm.
+		// The quick tier checks only 10 days. That is fewer than 1,000 series-days, so the bound allows no alarm.
 		if alarms := alarmsAtQuarterEnd(t); len(alarms) > 0 {
 			t.Errorf("%v", told(alarms))
 		}
@@ -203,8 +203,8 @@ func TestQuietFirm(t *testing.T) {
 	}
 }
 
-// alarmsAtQuarterEnd returns the alarms of the firm of [FalseAlarms] in the 10 days after
-// its warm-up, which include a weekend and the end of a quarter.
+// alarmsAtQuarterEnd simulates a fault-free company as [FalseAlarms] does, and returns the alarms of the 10 days after
+// the warm-up. Those days include a weekend and the end of a quarter.
 func alarmsAtQuarterEnd(t *testing.T) []entropy.Deviation {
 	t.Helper()
 	firm := generate.Firm{Seed: 1, Start: time.Date(2026, 2, 23, 0, 0, 0, 0, time.UTC), Days: firmWarm + 10}

@@ -159,8 +159,8 @@ func Together(all []Result) Result {
 	return t
 }
 
-// inTime is the most events until the first window entirely after the change closes: the rest of the open window,
-// plus 50.
+// inTime is the number of events within which a change must be detected. By then, a window that lies entirely after the
+// change has closed: up to 50 events finish the open window, and 50 more fill the next.
 const inTime = 100
 
 func (r *run) finish() Result {

@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// trialOf runs the trial with n entities for each fault. With 10 it is [Run]; with fewer,
-// the entities without a fault shrink in proportion.
+// trialOf runs the trial with n entities for each fault. For n = 10 it equals [Run]. For a smaller n, the number of
+// fault-free entities shrinks in proportion.
 func trialOf(n int) Result {
 	if n == 10 {
 		return Run(1, 0.3)
@@ -35,7 +35,7 @@ func trialOf(n int) Result {
 	}
 	r.judge(r.analyzer.Advance(r.start.Add((days + 1) * day)))
 	result := r.finish()
-	result.PerThousand *= entities / float64(c.Entities) // finish assumes all entities
+	result.PerThousand *= entities / float64(c.Entities) // finish assumes the full number of entities
 	return result
 }
 

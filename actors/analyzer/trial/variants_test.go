@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 )
 
-// proves E-4: a slow run is found however rarely its job runs, and runs that prove too little
-// alone are found together.
+// proves E-4: a slow run is detected however rarely its job runs. Runs that are not slow enough for an alarm on their
+// own raise one together.
 func TestRareJobsAreSlow(t *testing.T) {
 	for _, tt := range []struct {
 		every         time.Duration
@@ -33,7 +33,7 @@ func TestRareJobsAreSlow(t *testing.T) {
 	}
 }
 
-// proves E-4: young nightly jobs whose times scatter widely keep to the bound on false alarms.
+// proves E-4: nightly jobs with a short history and widely varying durations stay within the bound on false alarms.
 func TestScatteredJobsAreQuiet(t *testing.T) {
 	s := newStream()
 	const jobs, nights = 100, 30
@@ -67,8 +67,8 @@ func (s *stream) heartbeat(days int) {
 	}
 }
 
-// proves E-4: an hourly job may rest at weekends, from its start or from some week on. Its
-// stop on a working day is still found.
+// proves E-4: the analyzer learns that an hourly job pauses on weekends, whether it always did or began to later. It
+// still reports the job if it stops on a working day.
 func TestHourlyJobRestsAtWeekends(t *testing.T) {
 	const stop = 7*7 + 2
 	for from, learned := range map[int]int{0: 7, 14: 28} {
@@ -108,7 +108,7 @@ func TestScheduleMoves(t *testing.T) {
 	}
 }
 
-// proves E-4: a case that seemed to end too soon, and goes on, leaves no alarm.
+// proves E-4: if a case seems to have ended early but then continues, no alarm about it stays listed.
 func TestCaseGoesOn(t *testing.T) {
 	for goesOn, want := range map[bool]int{false: 1, true: 0} {
 		s := newStream()

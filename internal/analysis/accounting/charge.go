@@ -122,7 +122,7 @@ func Charge(j *entropy.Job, h *History, now time.Time, add func(Key, Totals)) {
 			key.Worker = string(host.WorkerID)
 			end := endOf(&t, &host, rank, now)
 			spread(key, start, end, totalsOf(&host, end.Sub(start)), add)
-			if host.End != entropy.EndLost && last.After(end) { // a member that ends early keeps its reservation
+			if host.End != entropy.EndLost && last.After(end) { // a host that finishes before the others keeps its reservation
 				idle := totalsOf(&host, last.Sub(end))
 				idle[cpuUsed], idle[gpuUsed], idle[gpuMeasured] = 0, 0, idle[gpu]
 				spread(key, end, last, idle, add)

@@ -21,7 +21,7 @@ func Summary(t *entropy.Attempt) (s entropy.Sample) {
 				wall = max(wall, host.Usage.Wall)
 			}
 		}
-		if s = Sum(all); s.CPUTime != nil && wall > 0 { // the hosts' own means cover different times
+		if s = Sum(all); s.CPUTime != nil && wall > 0 { // recompute the mean, because the hosts ran for different lengths of time
 			s.CPUs = new(float64(*s.CPUTime) / float64(wall))
 		}
 		return s
@@ -74,8 +74,8 @@ func MeanBusy(gpus []entropy.GPUSample) *float64 {
 	return new(*sum / float64(len(gpus)))
 }
 
-// MeasuredGPUs returns the total size, in GPUs, of the shares whose utilization was sampled, and the same total
-// weighted by utilization.
+// MeasuredGPUs sums an attempt's GPU shares, counting only those that have a utilization sample. It returns the plain
+// sum and the sum weighted by utilization, both in GPUs.
 func MeasuredGPUs(shares []entropy.GPUShare, samples []entropy.GPUSample) (measured, busy float64) {
 	for _, share := range shares {
 		if i := slices.IndexFunc(samples, func(g entropy.GPUSample) bool { return g.Index == share.Index && g.Busy != nil }); i >= 0 {

@@ -10,21 +10,21 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// ID is the hash of a user or of a work, which is a group of similar jobs (see [KeyOf]). The planner keeps both for
-// each queued job. IDs are stored, so the hash function must not change.
+// ID is a hash that identifies either a user or a group of similar jobs. Such a group is called a "work"; see [KeyOf].
+// The planner keeps both IDs for each queued job. IDs are stored, so the hash function must not change.
 type ID uint32
 
 // These IDs are reserved: [Hash] never returns them.
 const (
-	Any   ID = 0 // matches every user or work
-	Other ID = 1 // any work that is not listed in a brake
+	Any   ID = 0 // matches every user or job group
+	Other ID = 1 // stands for any job group that no brake lists
 )
 
 // Key identifies the jobs of a tenant that are braked together.
 type Key struct{ User, Work ID }
 
-// KeyOf returns a job's key. The job's work (its group of similar jobs) is identified by its name, or else its array,
-// or else its command. A part of the key is [Any] if it was not loaded for a queued job at startup.
+// KeyOf returns a job's key. Jobs are grouped by their name, or else their array, or else their command. At startup,
+// queued jobs are loaded only in part. If the fields that a part of the key needs were not loaded, that part is [Any].
 func KeyOf(j *entropy.Job) Key {
 	s, user := &j.Spec, Hash(User(j))
 	if j.Version == 0 && j.Principal == "" {
@@ -65,9 +65,9 @@ func Hash(words ...string) ID {
 	return max(h, Other+1)
 }
 
-// Scope is a set of works, which are groups of similar jobs.
+// Scope is a set of job groups, identified as in Key.Work.
 type Scope struct {
-	Only   []ID // if nil, the scope has every work that is not in Except
+	Only   []ID // if nil, the scope has every group that is not in Except
 	Except []ID
 }
 
@@ -93,7 +93,7 @@ type Brake struct {
 	AllFragile   bool      // the failures are permanent even for jobs that allow retries
 
 	Failures    int    // the number of failed jobs that justify the brake
-	Quarantined bool   // a quarantine has confirmed the brake
+	Quarantined bool   // the worker is also quarantined for these failures
 	Reason      string // human-readable; identifies no job
 }
 
@@ -110,7 +110,7 @@ func (b *Brake) Outweighs(o *Brake) bool {
 	return b.Failures > o.Failures || b.Failures == o.Failures && b.Worker < o.Worker
 }
 
-// Slow lists the works (groups of similar jobs) that run slowly on a worker.
+// Slow lists the groups of similar jobs that run slowly on a worker.
 type Slow struct {
 	Worker entropy.WorkerID
 	Tenant string
@@ -121,6 +121,7 @@ type Slow struct {
 type Set struct {
 	Brakes []Brake
 	Slow   []Slow
-	// Advisory says that remedies are off. A brake without a quarantine then only makes retries wait for another worker.
+	// Advisory is set if automatic remedies are turned off. Unless its worker is quarantined, a brake then affects only
+	// retries, which wait for another worker.
 	Advisory bool
 }

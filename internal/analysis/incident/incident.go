@@ -16,14 +16,15 @@ type Rule struct {
 	ID string // identifies the alarm; it stays the same when the alarm is raised again
 	// Topics are what the alarm is about. The alarm joins an incident that covers one of them, or else begins a new incident.
 	Topics []string
-	// Covers maps each topic that the alarm's incident covers to how long it does so, counted from the start of the incident.
+	// Covers lists the topics on which later alarms join this alarm's incident. Each value says for how long they may
+	// join, counted from the start of the incident.
 	Covers map[string]time.Duration
-	// Symptom marks an alarm that does not identify a cause. When it joins the incident of an alarm that does, it neither
-	// adds topics to that incident nor keeps it open.
+	// Symptom marks an alarm that shows an effect rather than a cause. If it joins an incident that began with an alarm
+	// about a cause, it neither adds topics to that incident nor keeps it open.
 	Symptom bool
 	Lasts   bool          // the alarm stays open until it is resolved; otherwise it is momentary
 	Wait    time.Duration // if the alarm begins an incident, how long to collect more alarms before announcing it
-	Hold    time.Duration // how long such an incident must be quiet before it ends
+	Hold    time.Duration // how long that incident must have no open alarms before it ends
 }
 
 // Alarm is an alarm in an incident.

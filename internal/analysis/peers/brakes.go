@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	// firstBrakePause is a brake's initial pause before a probe job. The pause doubles with each failed probe, up to longestPause.
+	// firstBrakePause is how long a newly braked (throttled) worker waits before it gets a probe, a single job that
+	// tests it. The pause doubles with each failed probe, up to longestPause.
 	firstBrakePause = 2 * time.Second
-	// A job that would not be retried waits longer: firstFragilePause, tripled for each probe job that failed permanently.
+	// A job that would not be retried after a failure waits longer before it is risked as a probe. That pause starts at
+	// firstFragilePause, and triples for each probe that failed permanently.
 	firstFragilePause   = 5 * time.Second
 	longestFragilePause = 24 * time.Hour
 	// remedyTTL is how long a strike (an unexplained failure) or a remedy lasts without new evidence. It is longer than
@@ -26,7 +28,8 @@ const (
 	shownFor = 10 * time.Minute
 )
 
-// ChannelBraked is the channel of an [Alarm] that only reports a brake. It raises no event.
+// ChannelBraked is the channel of an [Alarm] that only says that a worker is throttled after failures. No event is
+// recorded for such an alarm.
 const ChannelBraked = "braked"
 
 // pause restarts the brake's pause after the failure o. If the failed job was a probe, the pause is doubled.
@@ -59,8 +62,8 @@ func (m *Monitor) setBrake(r *record, on bool) {
 	}
 }
 
-// reviewStrikes drops the strikes that later evidence has explained. It compares even a single strike with the peers,
-// because their failures may be forgotten by the time more strikes arrive.
+// reviewStrikes drops the failures counted against a worker (strikes) that later evidence has explained. It compares
+// even a single strike with the other workers, because their failures may be forgotten by the time more strikes arrive.
 func (m *Monitor) reviewStrikes(s *seat, now time.Time) {
 	for _, a := range s.running {
 		if r := a.record; !a.outlasted && len(r.Strikes) > 0 && now.Sub(a.started) >= r.outlasted() {
@@ -76,7 +79,7 @@ func (m *Monitor) reviewStrikes(s *seat, now time.Time) {
 	}
 }
 
-// reviewBrakes updates the strikes and brakes for the current time.
+// reviewBrakes reassesses the failures counted against each worker, and the brakes that throttle it, as of now.
 func (m *Monitor) reviewBrakes(now time.Time) {
 	for _, t := range m.tenants {
 		for _, s := range t.seats {
@@ -91,8 +94,8 @@ func (m *Monitor) reviewBrakes(now time.Time) {
 	}
 }
 
-// assessUnbraked reassesses the records that have enough strikes but no brake. A brake is withheld while the jobs have
-// no other worker, which may have changed.
+// assessUnbraked reassesses the workers that have enough failures for a brake but have none. A worker is not braked
+// while its jobs have nowhere else to run, so this is needed when another worker joins.
 func (m *Monitor) assessUnbraked(now time.Time) {
 	for _, t := range m.tenants {
 		for _, s := range t.seats {
@@ -115,7 +118,8 @@ func (m *Monitor) probeSoon(w entropy.WorkerID, now time.Time) {
 	}
 }
 
-// quarantined applies a new quarantine to the records that raised its alarm.
+// quarantined handles a worker's new quarantine. The jobs that failed on the worker and await a retry get that attempt
+// refunded. The records whose failures raised the alarm are braked until the quarantine allows its first trial job.
 func (m *Monitor) quarantined(s *seat, q *entropy.Restriction) {
 	for _, id := range slices.Sorted(maps.Keys(s.open)) {
 		m.out.Refunds = append(m.out.Refunds, Refund{id, s.open[id]})
@@ -128,7 +132,8 @@ func (m *Monitor) quarantined(s *seat, q *entropy.Restriction) {
 	}
 }
 
-// mirror copies the trial progress of a record with an open alarm to its worker's quarantine.
+// mirror updates the worker's quarantine from r, if r is part of the open alarm. It copies the pause between trial
+// jobs, the time of the next one, and the number that must still succeed.
 func (m *Monitor) mirror(r *record) {
 	if q := m.restriction(r.seat, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && r.accused() {
 		next := *q
@@ -138,8 +143,9 @@ func (m *Monitor) mirror(r *record) {
 	}
 }
 
-// inherited returns a quarantine whose evidence is unknown, as after a failover or an upgrade. Such a quarantine
-// applies to all of the tenant's jobs, and any of them can serve as a trial job.
+// inherited returns the worker's quarantine if the monitor has no record of the failures that caused it, as after a
+// failover or an upgrade. Otherwise it returns nil. Such a quarantine applies to all of the tenant's jobs, and any of
+// them can serve as a trial job.
 func (m *Monitor) inherited(s *seat) *entropy.Restriction {
 	if q := m.restriction(s, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && !slices.ContainsFunc(s.records, (*record).accused) {
 		return q

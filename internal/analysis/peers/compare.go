@@ -9,18 +9,19 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// peer holds an owner's attempts in one place that a record is compared with: another worker, or those GPUs of the
-// same worker that have no strikes. The attempts are ordered oldest first, with running ones last.
+// peer holds attempts against which a worker's failures are compared. They are the same user's attempts on one other
+// worker, or on those GPUs of the same worker that have no unexplained failures. The attempts are ordered oldest first,
+// with running ones last.
 type peer struct {
 	attempts []*outcome
 	suspect  bool
 }
 
 const (
-	// together is the tolerance for simultaneous failures: a failure on another worker up to this long before a strike can
-	// still explain that strike.
+	// together is the tolerance for simultaneous failures. A failure on another worker can excuse a failed attempt even
+	// if it happened up to this long before that attempt was assigned.
 	together = 2 * time.Second
-	// maxPeers bounds the workers of one comparison. In a larger fleet they are an arbitrary sample.
+	// maxPeers limits how many workers one comparison uses. In a larger fleet, it uses an arbitrary sample.
 	maxPeers = 32
 	// turned is the number of consecutive failures after which a peer's earlier successes are ignored.
 	turned = 4
@@ -57,9 +58,9 @@ func (m *Monitor) peersOf(r *record, now time.Time) (all []peer) {
 	return all
 }
 
-// failsElsewhere reports whether the jobs in the given scope fail on most of the peers that have run them since the
-// given first strike. Each peer has one vote, so another broken worker that fails many jobs cannot outvote the healthy
-// ones.
+// failsElsewhere reports whether the given job groups also fail on most of the peers that ran them. It considers the
+// attempts since the given first failure, and those in the same array as that failure. Each peer has one vote, so
+// another broken worker that fails many jobs cannot outvote the healthy ones.
 func failsElsewhere(peers []peer, works brake.Scope, first *outcome) bool {
 	votes, since := 0, first.Assigned.Add(-together)
 	for _, p := range peers {
@@ -86,7 +87,7 @@ func failsElsewhere(peers []peer, works brake.Scope, first *outcome) bool {
 	return votes > 0
 }
 
-// excuse drops the strikes caused by kinds of job that also fail on the peers, since the worker is not to blame for those.
+// excuse stops counting failures against the worker if the same kind of job also fails on its peers.
 func (r *record) excuse(peers []peer) {
 	works, scope := r.works(), r.scope()
 	allFail := scope.Only == nil && failsElsewhere(peers, scope, &r.Strikes[0])
@@ -108,8 +109,8 @@ type finding struct {
 	p, limit                 float64
 }
 
-// streak compares a record's strikes with its peers' results, and reports whether they justify an alarm. The record
-// must have at least leastStrikes strikes.
+// streak compares a worker's unexplained failures (r.Strikes) with its peers' results, and reports whether they justify
+// an alarm. There must be at least leastStrikes such failures.
 func (r *record) streak(peers []peer, now time.Time) (f finding, significant bool) {
 	for i := range r.Strikes {
 		if v := r.Strikes[i].Verdict; v != deferred {
@@ -119,8 +120,8 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 		}
 	}
 	scope, gpus, long := r.scope(), r.gpus(), r.outlasted()
-	// If similar jobs succeeded here earlier, the newer jobs may be at fault rather than the worker, as in a broken second
-	// half of an array. Only a later job on a peer can decide that.
+	// If similar jobs succeeded on this worker earlier, the newer jobs may be at fault, as when the second half of an
+	// array is broken. A job that runs well on a peer then counts only if it was assigned after the first failures.
 	var notBefore time.Time
 	wellHere := func(o outcome) bool { return !o.failed() && scope.Has(o.Work) && o.on(gpus) }
 	if slices.ContainsFunc(r.outcomes, wellHere) {
@@ -142,13 +143,14 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 	f.p = fisher(f.failed, f.attempts, f.peersFailed, f.peers)
 	f.limit = f.p
 	byChance := math.Pow(float64(f.peersFailed)/float64(max(f.peers, 1)), float64(f.failed)) > streakLimit
-	enough := f.failed >= leastFailures || f.failed >= leastStrikes && r.Credit == 0 && now.Sub(r.last().At) > longestPause // fewer suffice if no probes arrive
+	// Fewer failures are enough if no job has tested the worker for a long time.
+	enough := f.failed >= leastFailures || f.failed >= leastStrikes && r.Credit == 0 && now.Sub(r.last().At) > longestPause
 	return f, !byChance && (f.blamed >= leastBlamed && r.seat.tenant.flaky <= float64(f.blamed) || f.witnessed && enough)
 }
 
-// share detects a worker that fails only some of its jobs. It tests each suffix of the record's outcomes, and returns
-// the most significant result if that passes the threshold. The threshold gets stricter as more failures elsewhere are
-// cured by a retry, so a tenant with flaky jobs needs far more evidence.
+// share detects a worker that fails only some of its jobs. It tests the newest k outcomes for every k, and returns the
+// most significant result that passes the threshold. The more of the tenant's other jobs fail and then succeed on a
+// retry, the stricter the threshold, so a tenant with flaky jobs needs far more evidence.
 func (r *record) share(peers func() []peer) (worst finding, found bool) {
 	var c finding
 	var tallies map[brake.ID][2]int
@@ -165,7 +167,7 @@ func (r *record) share(peers func() []peer) (worst finding, found bool) {
 		}
 		failedWork[o.Work] = true
 		x := c
-		if c.blamed >= leastBlamed { // also count failures whose retries have not finished, but fewer than the blamed ones
+		if c.blamed >= leastBlamed { // also count up to c.blamed-1 failures whose retries have not finished
 			open := min(len(r.seat.open), c.blamed-1)
 			x.failed, x.attempts = c.failed+open, c.attempts+open
 		}
@@ -190,7 +192,8 @@ func (r *record) share(peers func() []peer) (worst finding, found bool) {
 	return worst, found
 }
 
-// counts reports whether an outcome counts as evidence: its verdict is final, and may be due to its worker.
+// counts reports whether an outcome says something about its worker. Successes do. Failures do unless the job still
+// awaits a retry or has also failed elsewhere.
 func (o *outcome) counts() bool {
 	return o.Verdict == succeeded || o.Verdict >= blamed && o.Verdict != broken
 }
@@ -211,8 +214,8 @@ func tally(peers []peer) map[brake.ID][2]int {
 	return tallies
 }
 
-// inRun reports whether a job with this work ID has failed here before, and no such job has succeeded on another
-// worker since. The failures may then be a series of broken jobs.
+// inRun reports whether a job of the given group has failed on r's worker before, and none has succeeded on another
+// worker since. The failures may then come from a series of broken jobs rather than from the worker.
 func (r *record) inRun(work brake.ID) bool {
 	for _, last := range slices.Backward(r.outcomes) {
 		if last.Verdict < untried || last.Work != work {
@@ -239,8 +242,8 @@ func (m *Monitor) alone(r *record) bool {
 	return true
 }
 
-// fisher returns the probability that at least a of a+b failures fall among n of n+m attempts by
-// chance (Fisher's exact test, one-sided).
+// fisher is Fisher's exact test, one-sided. One group has a failures in n attempts, and the other has b failures in m
+// attempts. The result is the probability that chance alone puts at least that many of the failures in the first group.
 func fisher(a, n, b, m int) (p float64) {
 	for k := a; k <= min(n, a+b); k++ {
 		p += math.Exp(logChoose(n, k) + logChoose(m, a+b-k) - logChoose(n+m, a+b))

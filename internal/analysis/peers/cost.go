@@ -43,8 +43,8 @@ func (r *record) lose(o *outcome) {
 	}
 }
 
-// loseAll records the jobs of a record that failed permanently. They include failures that at first seemed to be
-// explained, if they are in the same array as a strike.
+// loseAll adds r's permanently failed jobs to the list that the worker's alarm shows. Besides the failures that count
+// against the worker (r.Strikes), it adds those from the same arrays that were excused at first.
 func (r *record) loseAll() {
 	for i := range r.outcomes {
 		if o := &r.outcomes[i]; o.Verdict != broken && o.Array != "" && slices.ContainsFunc(r.Strikes, func(x outcome) bool { return x.Array == o.Array }) {

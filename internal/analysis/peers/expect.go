@@ -66,8 +66,9 @@ func (f *Forecast) allowFor(w *work, worker entropy.WorkerID) {
 	slices.Sort(f.runs)
 }
 
-// grantedSlots returns the total number of worker slots shared by the array's members that were recently assigned
-// through grants. Without grants, each assigned member has a slot of its own.
+// grantedSlots returns the total number of worker slots in the array's recent grants. A grant assigns a batch of jobs
+// to a worker, where they take turns on a fixed number of slots. Without grants, the result is 0, and each assigned
+// member has a slot of its own.
 func (m *Monitor) grantedSlots(array *entropy.Job, now time.Time) (slots int) {
 	if t := m.tenants[array.TenantName()]; t != nil {
 		for _, s := range t.seats {
@@ -161,7 +162,8 @@ func (f *Forecast) replay(random *splitMix) time.Duration {
 		free[slices.Index(free, slices.Min(free))] += runs[random.below(len(runs))]
 	}
 	const century = 100 * 365 * 24 * float64(time.Hour)
-	// The mean duration of the skipped jobs also varies. Model that by the deviation of one resample's mean, scaled to their number.
+	// The jobs that were not simulated count with the mean duration, but their total should vary too. Draw a second
+	// sample, and scale the difference between the two means to the number of those jobs.
 	other := 0.0
 	for range runs {
 		other += float64(runs[random.below(len(runs))]) / float64(len(runs))

@@ -11,19 +11,20 @@ import (
 
 const (
 	maxOpen = 20_000
-	// An alarm requires leastFailures failed jobs, or leastBlamed that then succeeded elsewhere. Without such
-	// successes, the p-value of the failure rate must be below untriedLimit.
+	// An alarm about a worker requires leastFailures failed jobs, or leastBlamed jobs that failed on it and then
+	// succeeded elsewhere. Without such successes, the p-value of the failure rate must be below untriedLimit.
 	leastFailures = 5
 	leastBlamed   = 3
 	untriedLimit  = 1e-6
 	maxTrials     = 20
 	maxExamples   = 5
-	// quickly is the time within which jobs must fail for the brake to engage at once. Slower failures require a job
-	// that got further elsewhere, or twice as many strikes.
+	// quickly separates fast failures from slow ones. If jobs fail within this time, leastStrikes failures brake (throttle)
+	// the worker. Slower failures do so only if a similar job has run well elsewhere, or if there are twice as many of them.
 	quickly = time.Minute
 )
 
-// settle forgets a job's unresolved failures, because the job has ended or has also failed elsewhere.
+// settle removes a job from each worker's list of failures that await a retry (seat.open), because the job has ended or
+// has also failed elsewhere.
 func (m *Monitor) settle(j *entropy.Job) {
 	t := m.tenants[j.TenantName()]
 	for i := 0; t != nil && i < len(j.Attempts); i++ {
@@ -88,7 +89,7 @@ func passing(j *entropy.Job, t *entropy.Attempt) bool {
 	return t.End == entropy.EndReleased && !j.Excludes(t.WorkerID)
 }
 
-// blame notes that a job which failed here has succeeded elsewhere.
+// blame notes that a job that failed on r's worker has succeeded elsewhere.
 func (r *record) blame(f outcome) {
 	same := func(o outcome) bool { return o.Job == f.Job }
 	if i := slices.IndexFunc(r.Strikes, same); i >= 0 {
@@ -133,8 +134,9 @@ func (m *Monitor) failed(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	}
 }
 
-// failedElsewhere reports whether a job has also failed in another place. If so, the failure counts as a strike in
-// neither place, unless both are braked.
+// failedElsewhere reports whether a job has also failed on another worker or GPU. If so, the job is probably at fault,
+// and its earlier failure no longer counts against that worker. The exception is a job that fails on two workers that
+// are both already braked (throttled), since both may be broken.
 func (m *Monitor) failedElsewhere(j *entropy.Job, t *entropy.Attempt, r *record, o *outcome) (elsewhere bool) {
 	m.eachFailure(j, t, o.At, func(other *record, f outcome) {
 		if other == r && o.on(f.GPUs) || other != r && r.Braked && other.Braked {
@@ -176,7 +178,8 @@ func (m *Monitor) reassess(r *record, now time.Time) {
 	m.mirror(r)
 }
 
-// assess compares a record with its peers, and engages or lifts its brake and its alarm.
+// assess compares the failures in r with the results on other workers. It then starts or stops throttling r's worker
+// (the brake), and raises or ends its alarm.
 func (m *Monitor) assess(r *record, now time.Time) {
 	var peers []peer
 	strikes, alone := len(r.Strikes), m.alone(r)
@@ -225,7 +228,7 @@ func (m *Monitor) testShare(r *record, now time.Time) {
 	m.reassess(r, now)
 }
 
-// accuse adds a record to its worker's "failing" alarm, and raises the alarm if it is new.
+// accuse raises a "failing" alarm about r's worker, or adds r's failures to the alarm if it is already open.
 func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	// Choose the number of trial jobs so that a worker with an unchanged failure rate passes them all with a probability of about 2%.
 	trials := math.Ceil(math.Log(0.02) / math.Log(1-float64(f.failed)/float64(f.attempts+1)))
@@ -255,7 +258,8 @@ func (m *Monitor) accuse(r *record, f *finding, now time.Time) {
 	m.raise(a, now)
 }
 
-// acquit clears a record's strikes. If no other record supports the worker's alarm, the alarm and the quarantine end.
+// acquit stops counting r's failures against its worker. If no other record supports the worker's alarm, the alarm and
+// the quarantine end.
 func (m *Monitor) acquit(r *record, why string, now time.Time) {
 	s, accused := r.seat, r.accused()
 	if m.clear(r); accused && !slices.ContainsFunc(s.records, (*record).accused) {
@@ -263,7 +267,8 @@ func (m *Monitor) acquit(r *record, why string, now time.Time) {
 	}
 }
 
-// clear forgets a record's strikes. Its failures still explain failures on other workers, but cannot raise another alarm.
+// clear stops counting r's failures against its worker, and lifts the brake. The failures can still excuse similar ones
+// on other workers, but cannot raise another alarm.
 func (m *Monitor) clear(r *record) {
 	if r.accused() {
 		m.brakes = nil

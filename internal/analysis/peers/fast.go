@@ -20,8 +20,8 @@ type haste struct {
 	unsaved bool
 }
 
-// hastyWork describes a group of similar jobs whose runs were implausibly short. It is kept after its alarm ends,
-// because those runs stay in the journal.
+// hastyWork describes a group of similar jobs whose runs on one worker were implausibly short. It is kept after its
+// alarm ends, so that those runs are not learned as normal when they are read from the journal again.
 type hastyWork struct {
 	Work          Work
 	Takes, Others time.Duration // the duration on this worker, and a lower bound for other workers
@@ -61,8 +61,9 @@ func (m *Monitor) foundHasty(s *seat, k Work, p *pace, others time.Duration, pee
 	m.raise(s.fast, now)
 }
 
-// paced counts another implausibly short run, or ends the alarm after a normal one. It reports whether the run may be
-// used as a sample.
+// paced checks a successful run on a worker that may have been flagged as implausibly fast. On a flagged worker,
+// another short run is added to the alarm's count, and a normal run ends the alarm. paced reports whether the run may
+// be used as a sample of normal durations.
 func (m *Monitor) paced(s *seat, k Work, w *work, x *sample, j *entropy.Job, now time.Time) bool {
 	p := w.paces[x.worker]
 	if p == nil {
@@ -94,8 +95,9 @@ func (s *seat) fastAdvice() string {
 	if h.Since.IsZero() { // the start time is unknown after a failover
 		return "check all of its recent results"
 	}
-	// Suggest sacct because, unlike "entropy jobs", it filters by worker and lists array members. It parses times in the local zone. The
-	// command covers all tenants, because an admin is not notified of other tenants' alarms until the incident ends.
+	// Suggest sacct because, unlike "entropy jobs", it filters by worker and lists array members. TZ is set because
+	// sacct parses times in the local zone. The command lists all tenants' jobs, because an admin is not notified of
+	// other tenants' alarms about this worker until the incident ends.
 	return fmt.Sprintf("%s may have done nothing so far; check the results of all that this lists: TZ=UTC %s", human.Count(h.Runs, "job"),
 		shell.Words("entropy", "sacct", "-aX", "-N", string(s.worker), "-s", "CD",
 			"-S", h.Since.UTC().Format("2006-01-02T15:04:05"), "-E", "now", "-o", "JobID%20,JobName,Account,User,Elapsed"))
@@ -139,8 +141,9 @@ func (m *Monitor) forgetHaste(s *seat) {
 	}
 }
 
-// doubtful reports whether a trial job succeeded too fast to show that its worker is repaired. A kind of job that has
-// not run elsewhere is compared with the other jobs that the brake covers.
+// doubtful reports whether a trial job succeeded too fast to show that its worker is repaired. It compares the job with
+// similar ones on other workers. If there are none, it uses their runs of all the job groups that are throttled on this
+// worker.
 func (m *Monitor) doubtful(r *record, trial *outcome, now time.Time) bool {
 	if !r.accused() {
 		return false

@@ -46,8 +46,9 @@ func (m *Monitor) hanging() (all []Alarm) {
 	return all
 }
 
-// hangs returns the evidence that a worker causes its timeouts, or "". The timed-out attempts must not all have
-// overlapped in time, because neighbors in an array are often alike and start together.
+// hangs explains why the worker appears to be the cause of its jobs' timeouts, or returns "" if it does not. Timeouts
+// of attempts that all ran at the same time are not enough. Neighbors in an array are often alike and start together,
+// so they may all just be long jobs.
 func (r *record) hangs() string {
 	open := slices.DeleteFunc(slices.Clone(r.timeouts), func(t timeout) bool { return t.explained })
 	if len(open) < leastFailures || open[len(open)-1].Assigned.Before(open[0].At) {

@@ -36,7 +36,8 @@ type Output struct {
 	Refunds []Refund
 }
 
-// Change replaces a worker's restriction, or lifts it if it has no probation left.
+// Change replaces a worker's restriction. It lifts the restriction if Restriction.Probation, the number of trial jobs
+// still required, is 0.
 type Change struct {
 	Worker      entropy.WorkerID
 	Restriction entropy.Restriction
@@ -52,12 +53,12 @@ type Refund struct {
 type tenant struct {
 	name      string
 	seats     map[entropy.WorkerID]*seat
-	flaky     float64 // failures that a retry cured and no alarm accounts for
+	flaky     float64 // failures whose retry succeeded, except those attributed to a failing worker
 	successes float64
 	failed    bool // an attempt has failed since the last tick
 }
 
-// seat holds one tenant's evidence about one worker.
+// seat holds what one tenant's jobs have shown about one worker: their failures, their durations and the resulting alarms.
 type seat struct {
 	tenant *tenant
 	worker entropy.WorkerID
@@ -75,7 +76,7 @@ type seat struct {
 	haste   haste
 	adopted adopted
 
-	granted *entropy.Job // the job most recently assigned through a grant
+	granted *entropy.Job // the newest job assigned as part of a batch (a grant)
 
 	lastPause time.Duration // the pause between trial jobs in the last quarantine
 	released  time.Time     // when the last quarantine ended
@@ -84,10 +85,10 @@ type seat struct {
 const (
 	// forgetAfter is how long a tenant's evidence and alarms about a worker are kept while the worker runs none of its jobs.
 	forgetAfter = 28 * 24 * time.Hour
-	// staleAfter is how long an alarm without a remedy stays open while the worker runs nothing for the tenant.
+	// staleAfter is how long an alarm about an unrestricted worker stays open while the worker runs nothing for the tenant.
 	staleAfter    = 24 * time.Hour
 	sweepInterval = 10 * time.Second
-	// repeatInterval is how often an alarm without a remedy is raised again while the fault continues.
+	// repeatInterval is how often an alarm is raised again while the fault continues and no remedy has been applied.
 	repeatInterval = time.Hour
 )
 
@@ -176,7 +177,7 @@ func (m *Monitor) started(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	}
 }
 
-// outcome describes a running attempt as an outcome, so that it can be used as evidence.
+// outcome returns a provisional outcome for a running attempt, so that its time so far can be compared with failed attempts.
 func (a *attempt) outcome(now time.Time) *outcome {
 	if a.evidence == nil {
 		a.evidence = new(outcomeOf(a.job, attemptOf(a.job, a.id), underWay, now))
@@ -185,8 +186,8 @@ func (a *attempt) outcome(now time.Time) *outcome {
 	return a.evidence
 }
 
-// Ran is like [Monitor.Job], for an assignment that ended without ever being seen running: one that was part of a
-// grant, or that the worker refused.
+// Ran is like [Monitor.Job], for an assignment that ended without ever being seen running. That happens to jobs
+// assigned in a batch (a grant), and to jobs that the worker refused.
 func (m *Monitor) Ran(j *entropy.Job, id entropy.AssignmentID, now time.Time) {
 	m.ended(&attempt{id: id, key: keyOf(j)}, j, now)
 	m.Job(j, now)
@@ -318,7 +319,8 @@ func (m *Monitor) Tick(now time.Time) {
 	}
 }
 
-// expire ends the strikes, alarms and remedies that have had no new evidence for a long time.
+// expire discards a worker's old failures, and ends the alarms and restrictions that have had no new evidence for a
+// long time.
 func (m *Monitor) expire(s *seat, now time.Time) {
 	n := len(s.haste.Works)
 	if s.haste.Works = slices.DeleteFunc(s.haste.Works, func(h hastyWork) bool { return now.Sub(h.Last) > forgetAfter }); len(s.haste.Works) < n {
@@ -390,7 +392,8 @@ func (m *Monitor) eachAlarm(f func(*alarm)) {
 	}
 }
 
-// Repeat raises every open alarm again, for rules that only suggested a remedy the first time.
+// Repeat raises the open alarms again, except those whose worker is already restricted. Rules that only suggested a
+// remedy the first time can then apply it.
 func (m *Monitor) Repeat(now time.Time) {
 	m.eachAlarm(func(a *alarm) {
 		if w := m.workers[a.Worker]; a.Channel == entropy.ChannelStuck || w != nil && w.Restricted(a.remedy.Kind, a.Tenant) == nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// pace tracks how long one worker takes for one [Work]. Unlike the shared samples, it cannot be evicted by the many
-// runs of a fast worker.
+// pace tracks how long one worker takes for one group of similar jobs (a [Work]). It is separate from work.samples,
+// which all workers share, because there the many runs of a fast worker push out those of the others.
 type pace struct {
 	newest   [leastRuns]time.Duration // a ring buffer
 	runs     int
@@ -28,7 +28,8 @@ const (
 	instantFactor     = 10
 	instant           = 500 * time.Millisecond
 	leastReal         = 2 * time.Second
-	// unknownPace is the slowdown factor allowed for a worker that has not yet finished any job of a group.
+	// unknownPace is how many times slower than the others a worker may be at a group of jobs, as long as it has not
+	// finished any of them.
 	unknownPace = 10
 )
 
@@ -111,8 +112,8 @@ func (m *Monitor) markHasty(k Work, w *work, id entropy.WorkerID, others time.Du
 	return true
 }
 
-// othersTake returns a lower bound on the duration on most other workers, and the number of attempts that the bound is
-// based on.
+// othersTake returns a lower bound on how long these jobs take on most workers other than the given one. It also
+// returns the number of attempts that the bound is based on.
 func (w *work) othersTake(except entropy.WorkerID, running []*attempt, ages map[entropy.WorkerID]time.Duration) (_ time.Duration, runs int) {
 	var all []time.Duration
 	for id, p := range w.paces {

@@ -77,14 +77,15 @@ func failure(j *entropy.Job, t *entropy.Attempt) bool {
 	return t.Reason == entropy.ReasonWorkerError
 }
 
-// raisedMarker is the artifact of a Python pool's call that raised an exception. Its job succeeds.
+// raisedMarker is the name of the artifact that a Python pool job leaves if its function raised an exception. The job
+// itself still counts as succeeded.
 const raisedMarker = "entropy-raised"
 
 func raised(j *entropy.Job) bool {
 	return slices.ContainsFunc(j.Artifacts, func(a entropy.Artifact) bool { return a.Name == raisedMarker })
 }
 
-// owner is the key by which a tenant's evidence about a worker is divided into records.
+// owner selects the attempts that share a record on a worker: those of one user, either with or without GPUs.
 type owner struct {
 	User  string
 	OnGPU bool
@@ -94,8 +95,9 @@ func ownerOf(j *entropy.Job, t *entropy.Attempt) owner { return owner{brake.User
 
 // record holds how one owner's jobs fare on one worker. Its exported fields are saved.
 //
-// Each failure is a strike until something explains it: similar jobs run well on the same worker or GPU, or fail on
-// most others. Enough strikes engage a brake for jobs similar to the failed ones.
+// Each failure counts against the worker, as a "strike", until something explains it: similar jobs run well on the same
+// worker or GPU, or they fail on most others. Enough strikes engage a brake. The worker then gets jobs like the failed
+// ones only one at a time, as probes.
 type record struct {
 	Owner   owner
 	Strikes []outcome  // oldest first, one for each job
@@ -120,13 +122,14 @@ const (
 	maxOutcomes = 64
 	maxStrikes  = 128
 	maxSpared   = 32
-	// leastStrikes is the number of strikes that engages a brake. Strikes in that many different job groups extend the
-	// brake to all of the owner's jobs.
+	// leastStrikes is the number of unexplained failures at which a worker is braked (throttled). If they come from
+	// that many different job groups, the brake covers all of the owner's jobs.
 	leastStrikes = 3
-	// fullCredit is the credit for a conclusive success. A job from another job group that ends as quickly as the failures
-	// did earns only 1.
+	// fullCredit is what a job that clearly ran well adds to record.Credit. A job adds only 1 if it proves little: it
+	// is unlike the failed jobs, and did not run clearly longer than they took to fail.
 	fullCredit = 5
-	// outlastMargin keeps the delays of a busy machine from looking like a job that runs well.
+	// outlastMargin is extra time that an attempt must survive to count as having got further than the failed ones.
+	// Without it, an attempt that is merely delayed on a busy machine would look healthy.
 	outlastMargin = 5 * time.Second
 )
 
@@ -164,7 +167,8 @@ func (r *record) add(o outcome) {
 
 func (r *record) strike(o outcome) {
 	r.drop(func(x outcome) bool { return x.Job == o.Job })
-	// Evict from the middle: the first strikes show when the fault began, and those of permanently failed jobs stay until an alarm lists them.
+	// If the list is full, evict from the middle, because the first failures show when the fault began. A permanently
+	// failed job is kept (up to maxLosses) until an alarm has listed it.
 	if n := len(r.Strikes); n >= maxLosses || n >= maxStrikes && (r.accused() || r.Strikes[maxStrikes/2].Lost == nil) {
 		r.Strikes = slices.Delete(r.Strikes, maxStrikes/2, maxStrikes/2+1)
 	}
@@ -207,7 +211,7 @@ func (r *record) gpus() (all []int) {
 	return slices.Compact(all)
 }
 
-// failsAfter returns the median duration of the newest strikes.
+// failsAfter returns the median time for which the newest failed attempts ran.
 func (r *record) failsAfter() time.Duration {
 	var took []time.Duration
 	for _, o := range r.Strikes[max(0, len(r.Strikes)-2*leastStrikes):] {
@@ -220,8 +224,8 @@ func (r *record) failsAfter() time.Duration {
 // outlasted returns how long an attempt must run to be clearly past the point at which the earlier attempts failed.
 func (r *record) outlasted() time.Duration { return 2*r.failsAfter() + outlastMargin }
 
-// ranWell records an attempt that succeeded here or has run for longer than the failed ones, and reports whether it is
-// new evidence. The attempt explains only earlier strikes from similar jobs.
+// ranWell records an attempt that succeeded on r's worker or has run for longer than the failed ones, and reports
+// whether it is new evidence. The attempt clears earlier failures (strikes) of similar jobs.
 func (r *record) ranWell(o *outcome) bool {
 	if len(r.Strikes) == 0 || o.Assigned.Before(r.Strikes[0].Assigned) || slices.Contains(r.Spared, o.Work) || !o.on(r.gpus()) {
 		return false
@@ -240,7 +244,7 @@ func (r *record) ranWell(o *outcome) bool {
 	}
 	r.Credit += credit
 	r.drop(func(x outcome) bool {
-		// A kind of job that never runs again cannot clear its own strike, so enough credit clears it too.
+		// A one-off job never runs again to clear its failure, so enough successes of other jobs clear it too.
 		return x.Work == o.Work && !x.Assigned.After(o.Assigned) && o.on(x.GPUs) || works[x.Work] == 1 && r.Credit >= leastStrikes*fullCredit
 	})
 	return true

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Release ends the brakes and alarms of a worker that a person has resumed. The journal has no event for that
-// unless the worker was also restricted or drained.
+// Release ends the brakes and alarms of a worker that a person has resumed. It must be called directly, because the
+// journal records a resume only if the worker was restricted or drained.
 func (m *Monitor) Release(w entropy.WorkerID, now time.Time) {
 	defer m.tagManual(len(m.out.Events))
 	for _, t := range m.tenants {
@@ -63,7 +63,8 @@ func (m *Monitor) ReleaseGPU(w entropy.WorkerID, gpu int, now time.Time) {
 	}
 }
 
-// tagManual marks the pending events from the given index onward as caused by a person. Their incidents then end at once.
+// tagManual marks the pending events from the given index onward as caused by a person. Notifications then report the
+// end of the incident at once, without waiting to see whether the fault returns.
 func (m *Monitor) tagManual(first int) {
 	for i := first; i < len(m.out.Events); i++ {
 		m.out.Events[i].Tags["manual"] = "true"

@@ -7,7 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// The pauses between the trials of a restricted worker double up to a limit.
+// A restricted worker gets occasional trial jobs, which test whether it has recovered. The pause between them doubles
+// after each unsuccessful one, up to a limit.
 const (
 	firstPause       = 30 * time.Second
 	longestPause     = time.Hour
@@ -42,8 +43,8 @@ func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.Res
 	return r, nil
 }
 
-// quarantines returns three things for a tenant: its quarantines of otherwise available workers, the maximum number of
-// quarantines allowed, and the workers that take its jobs.
+// quarantines returns the tenant's quarantines, the maximum number allowed, and the workers that take the tenant's
+// jobs. It ignores workers that are unschedulable for other reasons.
 func (m *Monitor) quarantines(tenantName string) (quarantined []Change, limit int, usable []entropy.WorkerID) {
 	for id, w := range m.workers {
 		switch r := w.Restricted(entropy.RestrictQuarantined, tenantName); {

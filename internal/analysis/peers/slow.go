@@ -28,8 +28,8 @@ const (
 	// margin is the factor within which two durations count as alike.
 	margin     = 1.5
 	leastPeers = 3
-	// slowPause is the first pause before a slow worker's trial, as a multiple of the duration of its jobs. It bounds the
-	// share of time that trials can cost.
+	// slowPause sets how long a slow worker waits for its first trial job, as a multiple of the duration of its jobs.
+	// This limits the share of time lost to slow trial jobs.
 	slowPause = 20
 )
 
@@ -56,8 +56,8 @@ func (m *Monitor) timed(s *seat, x timing, now time.Time) {
 	}
 }
 
-// retimed judges a run of a worker that is known to be slow. The run counts as a trial only if the worker was slow at
-// that kind of job.
+// retimed evaluates a run on a worker that is known to be slow. The run can show that the worker has recovered only if
+// the worker was slow at that kind of job.
 func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 	peers := s.peerDurations(x, 0)
 	if len(peers) < leastPeers {
@@ -110,11 +110,12 @@ func (s *seat) peerDurations(x *timing, since int64) (all []time.Duration) {
 	return all
 }
 
-// slowAlarm tests whether a worker's newest runs of a job group are longer than its peers' runs by more than chance
-// explains. If each of k runs is longer than all but a share q of n peers' runs, the probability is the product of
-// (qn+i)/(n+i) for i from 1 to k, within each array. The runs must not all have overlapped, because neighbors in an
-// array are often alike and start together. The significance threshold shrinks as the tenant runs more jobs, so that
-// the total probability of a false alarm stays small.
+// slowAlarm tests whether a worker's newest runs of a job group are longer than its peers' runs by more than chance explains.
+// Suppose that the peers have n runs, and that at most a fraction q of them is about as long as any of the worker's k runs.
+// The probability of that is the product of (qn+i)/(n+i) for i from 1 to k, with i counted separately for each array.
+//
+// Runs that all overlapped in time are not enough, because neighbors in an array are often alike and start together. The
+// significance threshold shrinks as the tenant runs more jobs, so that the total probability of a false alarm stays small.
 func (s *seat) slowAlarm(w *work) *alarm {
 	timings := slices.DeleteFunc(slices.Clone(s.timings), func(x timing) bool { return x.work != w })
 	limit := max(1e-11, 0.05/(s.tenant.successes*s.tenant.successes))

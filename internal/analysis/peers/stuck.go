@@ -24,18 +24,20 @@ type attempt struct {
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
-	outlasted bool // it has run for longer than the failed attempts in its record
+	outlasted bool // it has run clearly longer than recent failed attempts on its worker
 }
 
 const (
-	// A job is stuck after stuckFactor times the median of at least leastRuns runs, and never before leastStuck.
+	// A job counts as stuck only after it has run for at least stuckFactor times the median of the earlier runs, and
+	// for at least leastStuck. There must be at least leastRuns earlier runs.
 	leastRuns   = 5
 	stuckFactor = 3
 	leastStuck  = 10 * time.Second
-	// stuckZ is the z-score beyond which an attempt counts as stuck. Real durations have a heavier tail than the model;
-	// see norm.chance.
+	// stuckZ is the z-score, in a log-normal model, beyond which an attempt counts as stuck. Real durations have a
+	// heavier tail than the model, so an alarm takes its p-value from norm.chance instead.
 	stuckZ = 5.6
-	// crowd is how many members of a new array must be overdue together to suggest that it simply takes longer.
+	// crowd is how many members of a new array must be running, with none finished, to suggest that an overdue member
+	// is not stuck and the array's jobs simply take longer.
 	crowd = 3
 )
 
@@ -47,7 +49,7 @@ type batch struct {
 
 // norm describes the normal duration of a batch's runs, and how its running attempts compare with that.
 type norm struct {
-	usual, limit time.Duration // limit is 0 with too few runs
+	usual, limit time.Duration // the median, and the time until a job is stuck (0 with too few runs)
 	work         *work
 	runs         int
 	own          int // how many of those runs belong to this batch
@@ -61,8 +63,9 @@ type norm struct {
 	biased       bool // see onlyShortRunsEnded
 }
 
-// normOf fits a log-normal distribution to the durations, and sets the limit at the Student's t quantile that
-// corresponds to stuckZ (by Bailey's approximation, 1980). With few runs, the limit is therefore very high.
+// normOf computes the usual duration of a job group, and the limit beyond which an attempt is stuck. It fits a
+// log-normal distribution to the durations, and sets the limit at the Student's t quantile that corresponds to stuckZ
+// (by Bailey's approximation, 1980). With few runs, the limit is therefore very high.
 func normOf(w *work, array entropy.JobID) *norm {
 	all := w.durations(array, leastRuns)
 	x := &norm{work: w, runs: len(all)}
@@ -79,8 +82,8 @@ func normOf(w *work, array entropy.JobID) *norm {
 	if x.usual = all[len(all)/2]; len(all) >= 20 {
 		all = all[:len(all)-1] // drop the longest run, so that one past hang does not hide the next
 	}
-	// A few runs that ended early say nothing about long ones, so the spread is measured above the
-	// median, and by the lower quartile, which lies 0.674 standard deviations below it.
+	// A few runs that ended very early must not inflate the spread. Take the larger of two estimates that ignore them: one
+	// from the runs above the median, and one from the lower quartile, which lies 0.674 standard deviations below the median.
 	var squares float64
 	upper := all[len(all)/2:]
 	for _, d := range upper {
@@ -118,8 +121,8 @@ type Observation struct {
 	NoRhythm bool          // it has reported progress, but too few times to tell its usual pauses
 }
 
-// RequireHeartbeats makes the monitor judge attempts only by [Monitor.Observe]. Without it, as in
-// a simulation, all elapsed time counts.
+// RequireHeartbeats makes the monitor count an attempt as stalled only for as long as heartbeats confirm it; see
+// [Monitor.Observe]. Without this call, as in a simulation, all time since the last progress counts.
 func (m *Monitor) RequireHeartbeats() { m.watched = true }
 
 // Observe replaces what is known about a running attempt.
@@ -176,8 +179,8 @@ func (m *Monitor) findStuck(now time.Time) {
 	}
 }
 
-// onlyShortRunsEnded reports whether the known runs may just be the first to end of jobs that ran
-// together. Runs that ended before the long attempts began have no such bias.
+// onlyShortRunsEnded reports whether the finished runs may understate the usual duration. When many jobs start together, the
+// short ones finish first, so the rest look overdue. Runs that ended before the long attempts began have no such bias.
 func (x *norm) onlyShortRunsEnded(array entropy.JobID) bool {
 	if len(x.beyond) < 2 || 4*len(x.beyond) <= x.runs {
 		return false
@@ -218,8 +221,9 @@ func (m *Monitor) review(x *norm, now time.Time) {
 	}
 }
 
-// repeatStuck raises the alarm of a job again if it may be restarted and was not, as during a storm
-// or a mute. The pauses double from the job's limit up to repeatInterval.
+// repeatStuck raises a stuck job's alarm again if the job may be restarted but has not been. That happens if the alarm
+// was muted, or the rules were blocked after too many actions. The pause between repeats starts at x.limit and doubles,
+// up to repeatInterval.
 func (m *Monitor) repeatStuck(x *norm, a *attempt, now time.Time) {
 	pause := min(min(x.limit, repeatInterval)<<min(a.stuck.times-1, 10), repeatInterval)
 	if x.mayRestart(a) && (!a.stuck.restart || now.Sub(a.stuck.raised) >= pause) {
@@ -266,9 +270,9 @@ func (x *norm) patience(a *attempt) float64 {
 	return factor * unknownPace
 }
 
-// raiseStuck raises the alarms of a batch. If an array has not finished anything since its overdue members started,
-// and several of them run, its jobs may just take longer than those of earlier arrays with the same name. The array
-// then gets one alarm and no restart.
+// raiseStuck raises an alarm for each overdue attempt in x. The exception is an array with several members running and
+// none finished. Its jobs may just take longer than those of earlier arrays with the same name, so it gets only one
+// alarm and no restart.
 func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 	slices.SortFunc(x.overdue, func(a, b *attempt) int { return cmp.Or(a.started.Compare(b.started), cmp.Compare(a.job.ID, b.job.ID)) })
 	for _, a := range x.overdue {
@@ -284,8 +288,8 @@ func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 	}
 }
 
-// chance returns the probability that a healthy run is longer than all the known ones. It is the exact test that also
-// ranks failing workers, and assumes nothing about the tail.
+// chance returns the probability that a healthy run is longer than all the known ones. Like the exact test for failing
+// workers, it assumes nothing about the distribution, so the two kinds of alarm can be ranked together.
 func (x *norm) chance() float64 { return 1 / float64(x.runs+1) }
 
 // labelOf returns a job's number and name. An ID that a person chose stands in for a missing name.

@@ -7,8 +7,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// streakCheck is a pending comparison of a job grouper's latest runs of a work with earlier runs elsewhere. A broken
-// worker can finish a whole batch while the others are busy.
+// streakCheck is a scheduled check of whether a worker's latest runs of a job group were implausibly short, compared
+// with earlier runs on other workers. It cannot rely on concurrent runs, because a broken worker can finish a whole
+// batch while the others are busy.
 type streakCheck struct {
 	work   Work
 	worker entropy.WorkerID
@@ -25,7 +26,8 @@ func (m *Monitor) noteStreak(k Work, w *work, id entropy.WorkerID, now time.Time
 	}
 }
 
-// judgeStreaks raises an alarm for each streak that is implausibly shorter than every run on every other worker.
+// judgeStreaks runs the checks that are due. It raises an alarm if a worker's latest runs of a job group are
+// implausibly shorter than every run of that group on the other workers.
 func (m *Monitor) judgeStreaks(now time.Time) {
 	for ; len(m.streaks) > 0 && !now.Before(m.streaks[0].due); m.streaks = m.streaks[1:] {
 		k, id := m.streaks[0].work, m.streaks[0].worker
@@ -49,8 +51,9 @@ func (w *work) outpacesAll(id entropy.WorkerID) bool {
 	return true
 }
 
-// confirmHaste tests an alarm from judgeStreaks against the next run on a worker that is not under suspicion. If that
-// run is equally short, the jobs themselves have changed and the worker is not at fault.
+// confirmHaste rechecks an alarm from judgeStreaks about an implausibly fast worker, using the next run on a worker
+// that is not under suspicion. If that run is implausibly short too, the jobs themselves have changed and the first
+// worker is not at fault.
 func (m *Monitor) confirmHaste(k Work, w *work, x *sample, now time.Time) {
 	id := w.unconfirmed
 	if id == "" || id == x.worker || w.paces[x.worker].hasty {

@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Work identifies a job group, the jobs whose durations are compared: those of a tenant with the same name, else of
-// the same array, else with the same command, inputs and variables.
+// Work identifies a group of one tenant's jobs whose durations are compared. Jobs are grouped by name. Unnamed jobs are
+// grouped by their array or, if they have none, by their command, inputs and environment variables.
 type Work struct {
 	Tenant, Name string
 	Array        entropy.JobID
@@ -74,7 +74,7 @@ func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {
 		return sample{}, false
 	}
 	start := *t.StartedAt
-	if t.Usage != nil { // only the first run on each worker builds the environment
+	if t.Usage != nil { // exclude setup time, which only the first run on each worker needs
 		start = start.Add(t.Usage.Setup.D())
 	}
 	return sample{start.UnixNano(), max(t.EndedAt.Sub(start), time.Millisecond), t.WorkerID, arrayOf(j)}, true
@@ -115,7 +115,8 @@ func (w *work) lowerQuartile() time.Duration {
 	return w.quartile
 }
 
-// durations returns the sorted durations of an array's own runs if there are at least the given number, else of all runs.
+// durations returns the sorted durations of the given array's runs. If array is "", or the array has fewer runs than
+// the given minimum, it returns those of all runs.
 func (w *work) durations(array entropy.JobID, least int) []time.Duration {
 	all := make([]time.Duration, 0, len(w.samples))
 	for i := range w.samples {

@@ -1,13 +1,10 @@
-// Package recall defines the history, the aggregate that the analyzer builds its baselines
-// from: the newest events of every series, reduced to the fields that the analyzer reads,
-// together with its mutes and recent findings.
+// Package recall defines the history from which the analyzer builds its baselines. The history holds the newest events of
+// every series, reduced to the fields that the analyzer reads. It also holds the analyzer's mutes and recent findings.
 //
-// Series share a fixed budget of events. A rare series keeps all its runs, however old; the
-// busiest ones give up their oldest. The aggregate holds observations and not the detector's
-// state, so it stays valid when the detector changes.
+// Series share a fixed budget of events. A rare series keeps all its runs, however old; the busiest ones give up their
+// oldest. The history holds observations and not the detector's state, so it stays valid when the detector changes.
 //
-// [Summary] computes it event by event, for the embedded ledger. ClickHouse makes the same
-// selection in SQL.
+// [Summary] computes the history event by event, for the embedded ledger. ClickHouse makes the same selection in SQL.
 package recall
 
 import (
@@ -27,7 +24,7 @@ type Limits struct {
 	Most     int // maximum events per series
 	PerKind  int // maximum series per entity kind; the most recently active are kept
 	Series   int // maximum series in total
-	Findings int // maximum number of deviations and their ends; adoptions have the same limit
+	Findings int // maximum deviation and recovery events; also limits entropy.adopted events
 }
 
 // Default holds the default limits, which keep a history small enough for the analyzer to learn in a few seconds.
@@ -72,8 +69,8 @@ const (
 
 // Series kinds that are not entity kinds. The colon prevents collisions.
 const (
-	Jobs     = ":jobs"     // by name
-	Analyzer = ":analyzer" // by type of event
+	Jobs     = ":jobs"     // Entropy's own jobs, one series per job name
+	Analyzer = ":analyzer" // the analyzer's own events, in series by event type
 )
 
 // Summary computes a history. It is owned by one goroutine.
@@ -244,9 +241,9 @@ func (s *Summary) Entries() []Entry {
 	return all
 }
 
-// Fragments reports which entries may belong to cases of which the history has only a part.
-// That happens when a case passes through several entities, whose series are cut at different
-// points. Such an entry tells how long its step took, but not which step follows which.
+// Fragments reports, for each entry, whether the history may lack other steps of the entry's case. That happens when a
+// case passes through several entities, whose series are trimmed at different points. Such an entry shows how long its
+// step took, but not which step follows which.
 func Fragments(all []Entry) []bool {
 	owner, shared := map[string]Series{}, map[Series]bool{}
 	first, size, longest := map[Series]int{}, map[Series]int{}, 0
