@@ -40,7 +40,7 @@ func (d *desk) breaks(err error) {
 	d.broken = err
 }
 
-// inOffice is like inLab, but records action orders in a desk, the fake transport.
+// inOffice is like inLab, but also installs l.desk, a fake transport that records what is sent to action executors.
 func inOffice(t *testing.T, f func(l *lab)) {
 	t.Helper()
 	inLabWith(t, func(l *lab) { l.desk = new(desk) }, f)

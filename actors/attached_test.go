@@ -29,7 +29,8 @@ func (s *brokenPuts) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachmen
 	return errors.New("the disk is broken")
 }
 
-// Attached output counts against the disk quota while it is being stored, and stops counting if storing fails.
+// Output that a completion carries inline counts against the disk quota while it is being stored, and stops counting if
+// storing fails.
 func TestAttachedOutputIsChargedOnce(t *testing.T) {
 	store := &brokenPuts{Files: memjournal.NewFiles()}
 	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Store, c.Disk = store, noUploads{} } }, func(l *lab) {

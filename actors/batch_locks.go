@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// outdatedForBatch reports whether a worker runs batch jobs but is too old to support their locks.
+// outdatedForBatch reports whether a worker runs sbatch jobs but is too old to take their directory locks. Those locks
+// keep a new attempt from running in a shared directory while a lost one is still running there.
 func (s *System) outdatedForBatch(id entropy.WorkerID) bool {
 	w, _ := s.registry.Info(id)
 	return w.Labels[entropy.LabelBatch] != "" && w.Labels[slurm.LabelLocks] == ""
@@ -35,7 +36,8 @@ func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
 	}
 }
 
-// withLostLocks returns the assignments with their LostLocks field filled in. It does not modify list.
+// withLostLocks fills in each assignment's LostLocks: the directory locks that lost attempts may still hold, and that
+// the batch job must wait for. It does not modify the slice that it is given.
 func (s *System) withLostLocks(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
 	for i := range list {
 		if names := lockname.Lost(&list[i], func(id entropy.JobID) (*entropy.Job, error) { return s.jobs.FindJob(ctx, id) }); names != nil {

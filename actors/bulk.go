@@ -15,7 +15,7 @@ import (
 type jobOperation struct {
 	id   entropy.JobID
 	op   entropy.Operation
-	verb string // included in the operation's digest
+	verb string // recorded with the operation's ID, to detect reuse of that ID for another request
 	cmd  entropy.JobCommand
 }
 
@@ -112,7 +112,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 			return entropy.BulkReply{}, err
 		}
 	}
-	if len(r.Failed) > 0 || r.Dependents { // these run one at a time, so that each finds the retries of the one before
+	if len(r.Failed) > 0 || r.Dependents { // serialize bulk retries, so that two cannot retry the same job
 		select {
 		case s.recovering <- struct{}{}:
 			defer func() { <-s.recovering }()
@@ -196,7 +196,7 @@ func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*entropy.A
 	for _, x := range s.lazyArrays.all() {
 		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec, Principal: x.array.Principal,
 			Lineage: x.array.Lineage, CreatedAt: x.array.CreatedAt}
-		if f.Number == 0 { // only a search finds members by their array's number
+		if f.Number == 0 { // members match their array's number in a text search, but not in a filter by number
 			member.Number = x.array.Number
 		}
 		member.Spec.Array = &entropy.ArrayMember{Of: x.array.ID}
@@ -249,7 +249,7 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
 		if s.jobs.AddRetries(ctx, whole) == nil && whole.Array.Retries != nil &&
 			whole.Array.Retries.State != entropy.Failed && whole.Array.Retries.State != entropy.Canceled {
-			return nil, ended // a retry would be refused
+			return nil, ended // omit the hint: the array's retries are unfinished or have succeeded
 		}
 		return nil, ended.WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
 	}
@@ -263,7 +263,7 @@ func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *ent
 	if err != nil {
 		return nil, err
 	}
-	slices.Reverse(open) // by index
+	slices.Reverse(open) // the listing is newest first; process the members in index order
 	errs := make([]error, len(open))
 	changed := make([]*entropy.Job, len(open))
 	for _, running := range []bool{false, true} { // running jobs go last, or waiting ones would start in the slots that a cancel frees

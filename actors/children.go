@@ -40,8 +40,8 @@ func (s *System) submitChildren(ctx context.Context, by *admission.Request, subs
 	return results, err
 }
 
-// submitUnknown submits the children whose keys are new. A known key resolves to the existing child even if the
-// spec differs, because a spec may vary between attempts.
+// submitUnknown submits the children that do not exist yet. For the others, known[i] holds the existing child's ID.
+// That ID is returned even if the spec differs, because the parent may build a different spec in each attempt.
 func submitUnknown(ctx context.Context, by *admission.Request, subs []admission.Submission, known []entropy.JobID,
 	create creator) (_ []entropy.SubmitResult, err error) {
 	var rest []admission.Submission
@@ -65,7 +65,8 @@ func submitUnknown(ctx context.Context, by *admission.Request, subs []admission.
 	return results, nil
 }
 
-// knownChildren returns, for each submission, the existing child with its key or its claim, or "".
+// knownChildren returns, for each submission, the ID of the child that already exists for it, or "". Such a child has
+// the same idempotency key, or was matched to the submission by claimChildren.
 func (s *System) knownChildren(ctx context.Context, by *admission.Request, subs []admission.Submission, names []claims.Named) ([]entropy.JobID, error) {
 	ids := make([]entropy.JobID, len(subs))
 	for i := range subs {
@@ -107,13 +108,13 @@ type treeSize struct {
 	stale       bool // a call had an unknown outcome: count again when no call is in progress
 }
 
-// sizeClaim is one call's reservation in a treeSize.
+// sizeClaim records how many jobs one Submit call has reserved in a treeSize.
 type sizeClaim struct {
 	size *treeSize
 	jobs int
 }
 
-// maxSizes limits the number of cached sizes of trees with no submission in progress.
+// maxSizes is the number of cached tree sizes at which the cache drops the trees that have no submission in progress.
 const maxSizes = 10_000
 
 // growTree reserves room for n jobs under the size limit of the parent's job tree. Call settleSize afterwards.

@@ -15,15 +15,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// childRequests builds a claim request for each of an actor's submissions. It assigns an ID to any submission
-// that has neither a key nor an ID.
+// childRequests describes each submission of an actor job as a [claims.Request], so that it can be matched with a child
+// that an earlier attempt created. It assigns an ID to any submission that has neither an idempotency key nor an ID.
 func (s *System) childRequests(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]claims.Request, error) {
 	h := claims.Hasher{Store: s.cfg.Store, Local: map[entropy.JobID]bool{}}
 	for i := range subs {
 		h.Local[subs[i].ID] = childkey.Derived(string(subs[i].ID))
 	}
 	requests, works, shared := make([]claims.Request, len(subs)), map[string]string{}, map[string]bool{}
-	var file []any // a job file's jobs read each other's results, so they are hashed together and are all new or all known
+	// Jobs submitted from one job file read each other's results. They are hashed together, so that a later attempt
+	// reuses either all of them or none.
+	var file []any
 	for i := range subs {
 		sub, r := &subs[i], &requests[i]
 		if sub.ID == "" && sub.IdempotencyKey == "" {
@@ -57,8 +59,9 @@ func (s *System) childRequests(ctx context.Context, by *admission.Request, subs 
 	return requests, err
 }
 
-// nameItem replaces the key that an item shares with its batch by a key of its own. The item keeps the shared
-// key if an existing child with that key does the same work.
+// nameItem handles a submission that shares its idempotency key with the other items of a batch. It gives the
+// submission its own key, derived from what the job runs and reads. The shared key stays if a child already exists
+// under it that runs and reads the same.
 func (s *System) nameItem(ctx context.Context, h *claims.Hasher, sub *admission.Submission, r *claims.Request) error {
 	if j, err := s.jobs.Find(ctx, r.ID); err == nil {
 		if work, err := h.Work(&entropy.Submission{Spec: j.Spec}); err != nil || work == r.Work {
@@ -72,7 +75,8 @@ func (s *System) nameItem(ctx context.Context, h *claims.Hasher, sub *admission.
 	return nil
 }
 
-// claimChildren gives submissions the keys and IDs of the children that earlier attempts made for them.
+// claimChildren matches an actor job's submissions with the children that its earlier attempts created. A matching
+// submission gets that child's idempotency key or ID, so that the child is reused instead of created again.
 func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs []admission.Submission) ([]claims.Named, error) {
 	if by.DryRun() {
 		return make([]claims.Named, len(subs)), nil
@@ -90,7 +94,8 @@ func (s *System) claimChildren(ctx context.Context, by *admission.Request, subs 
 	return names, err
 }
 
-// renameChildren gives submissions, and the dependencies among them, the names that they have claimed.
+// renameChildren applies the result of claimChildren: each submission gets the idempotency key or ID that names holds
+// for it. Dependencies between the submissions are updated to the new IDs.
 func renameChildren(subs []admission.Submission, requests []claims.Request, names []claims.Named) {
 	renamed := map[entropy.JobID]entropy.JobID{}
 	for i, n := range names {
@@ -119,7 +124,8 @@ func renameChildren(subs []admission.Submission, requests []claims.Request, name
 	}
 }
 
-// existingChildren returns claims for the child jobs that were created by an earlier release of Entropy, oldest first.
+// existingChildren builds a claim for each existing child of an actor job, oldest first. A claim is the record by which
+// a later attempt finds and reuses a child. Earlier releases of Entropy created children without one.
 func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list []entropy.ChildClaim, _ error) {
 	h, arrays := claims.Hasher{Store: s.cfg.Store}, map[entropy.JobID]bool{}
 	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{Parent: actor.ID}) {
@@ -143,8 +149,9 @@ func (s *System) existingChildren(ctx context.Context, actor *entropy.Job) (list
 	return list, nil
 }
 
-// forgetRefused drops the new claims whose children were rejected. If the actor resubmits such a child, a later
-// attempt could otherwise match the stale claim instead of the child that was created.
+// forgetRefused undoes claimChildren for the submissions that were rejected, by dropping their new claims. Otherwise,
+// if the actor job submits such a child again, a later attempt could match the rejected submission's claim instead of
+// the child that was created.
 func (s *System) forgetRefused(ctx context.Context, by *admission.Request, names []claims.Named, results []entropy.SubmitResult, err error) {
 	m := &claims.Claim{Assignment: entropy.SpawnerFrom(ctx).AssignmentID}
 	for i, n := range names {

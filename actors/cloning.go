@@ -24,26 +24,26 @@ type cloning struct {
 	s         *System
 	request   *admission.Request
 	tickets   admission.Tickets
-	principal string // scope of the operation's ID
+	principal string // the caller, among whose operations op.ID is unique
 	op        entropy.Operation
 	resume    bool                   // the new jobs inherit the checkpoints of the old
 	changes   *entropy.RetryChanges  // applied to the jobs that the request names; may be nil
-	implied   bool                   // value of unit.implied for the units that are added next
-	cautious  bool                   // skip dependents whose retry was canceled or has run, and those of other users
-	skipped   map[entropy.JobID]bool // those other users' jobs and arrays
+	implied   bool                   // the jobs added from now on are dependents, which the request did not name
+	cautious  bool                   // skip a dependent if it is another user's, or if its retry was canceled or has run
+	skipped   map[entropy.JobID]bool // the jobs and arrays that were skipped because they are another user's
 	units     []unit
 	to        map[entropy.JobID]entropy.JobID // maps the ID of an old job or array to its replacement
 	partial   map[entropy.JobID]bool          // the old arrays whose replacement lacks some of their unsuccessful members
 	runs      *reruns.Index
 }
 
-// unit is an old job, or an old array with those of its members that run again.
+// unit is one item to retry: a finished job, or an array together with the members that will run again.
 type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
 	whole   *entropy.Job // the array, summarized as a job
 	members []jobdir.Member
-	rerun   bool // the array succeeded and is not itself a retry, so the new one replaces nothing
+	rerun   bool // a successful original array runs again, so the new array is not labeled as its retry
 	changes *entropy.RetryChanges
 	implied bool                 // it is retried as a dependent
 	after   []entropy.Dependency // dependencies of the new job or array
@@ -223,8 +223,8 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	return g.AddArray(next, jobs)
 }
 
-// admitArray admits the spec that the members of a new array share. If an earlier retry has changed
-// the code, the array belongs to the owner of that retry.
+// admitArray runs the admission checks on the spec that the members of a new array share. If the spec's project or
+// setup comes from an earlier retry, the new array belongs to the owner of that retry.
 func (c *cloning) admitArray(ctx context.Context, u *unit, spec *entropy.JobSpec) (*admission.Ticket, error) {
 	x := admission.Retry{Old: u.whole, Array: u.whole, Changes: u.changes, Spec: spec}
 	inherited := !reflect.DeepEqual(spec.Project, u.whole.Spec.Project) || !reflect.DeepEqual(spec.Setup, u.whole.Spec.Setup)
@@ -255,14 +255,14 @@ func (c *cloning) groupJob(ctx context.Context, u *unit, old *entropy.Job, membe
 	return j, err
 }
 
-// failedForDependency reports whether a job failed because of a dependency, without starting. Its retry keeps the
-// conditions that would have delayed it.
+// failedForDependency reports whether a job failed because of a dependency, without starting. The retry of such a job
+// keeps the job's hold and its NotBefore time.
 func failedForDependency(j *entropy.Job) bool {
 	return j.State == entropy.Failed && j.Reason == entropy.ReasonDependency
 }
 
-// limitTimes adjusts the time window of a retry's spec. It keeps NotBefore only if the old job was still waiting, and
-// NotAfter only if the job is retried as a dependent rather than by explicit request.
+// limitTimes adjusts the time window of a retry's spec. It keeps NotBefore only if the old job failed while waiting for
+// a dependency (waited), and NotAfter only if the job is retried as a dependent rather than by explicit request.
 func (u *unit) limitTimes(spec *entropy.JobSpec, waited bool) {
 	if !waited {
 		spec.NotBefore = nil
@@ -296,7 +296,8 @@ func retried(old *entropy.Job) entropy.JobSpec {
 	return spec
 }
 
-// retriedBatch returns the batch settings for a retry of old; see [slurm.RetriedArray].
+// retriedBatch returns the sbatch settings for a retry of the given job. The retry of an unsuccessful array member
+// keeps the original SLURM_ARRAY_JOB_ID; see [slurm.RetriedArray].
 func retriedBatch(old *entropy.Job) *entropy.Batch {
 	if old.Spec.Batch == nil {
 		return nil
@@ -315,7 +316,7 @@ func notEnded(j *entropy.Job) error {
 	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
 }
 
-// resume is Retry for a job or an array whose new jobs start from the checkpoints of the old.
+// resume is like Retry, but the new jobs start from the checkpoints of the jobs that they replace.
 func (s *System) resume(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 	old, err := s.jobs.Find(ctx, id)
 	if err != nil {
@@ -353,15 +354,15 @@ func (s *System) clone(ctx context.Context, old *entropy.Job, op entropy.Operati
 	return s.jobs.Find(ctx, c.to[old.ID])
 }
 
-// findRepeat returns the retry of old that this operation has already created. If there is none, it chooses the
-// retry's ID and returns nil.
+// findRepeat detects a duplicate request. If this operation has already created a retry of the given job, findRepeat
+// returns that retry. Otherwise it stores the ID for the new retry in c.to and returns nil.
 func (c *cloning) findRepeat(ctx context.Context, old *entropy.Job) (*entropy.Job, error) {
 	id := c.newID(old.ID)
-	if old.Array == nil && !c.resume { // earlier releases derived this ID
+	if old.Array == nil && !c.resume { // use the same ID as earlier releases, so that their retries are found
 		id = operation.DerivedID("retry", c.principal, c.op.ID)
 	}
 	made, err := c.s.jobs.Find(ctx, id)
-	if err == nil && made.Spec.RetryOf == old.ID && rights.Newer(old, made) { // it retries a pruned job that had the same ID
+	if err == nil && made.Spec.RetryOf == old.ID && rights.Newer(old, made) { // the match retries a pruned job with the same ID
 		id = operation.DerivedID(string(id), strconv.FormatUint(old.Number, 10))
 		made, err = c.s.jobs.Find(ctx, id)
 	}

@@ -39,7 +39,8 @@ func (c *cloning) dependencies(ctx context.Context, jobs *jobdir.Directory, u *u
 	return sub.Spec.After, err
 }
 
-// currentRun returns the job or array that replaces a dependency, or the dependency itself.
+// currentRun returns the ID that a new job should depend on in place of d.Job. That is the retry of d.Job, whether it
+// exists or is about to be created, or d.Job itself if no retry applies.
 func (c *cloning) currentRun(ctx context.Context, d entropy.Dependency) (entropy.JobID, error) {
 	if id := c.replacement(d.Job); id != d.Job || d.On == entropy.OnFailure {
 		return id, nil
@@ -63,7 +64,8 @@ func (c *cloning) replacement(old entropy.JobID) entropy.JobID {
 	return cmp.Or(c.to[old], old)
 }
 
-// plannedMembers returns outlines of the new jobs that retry array members, by original array.
+// plannedMembers returns a placeholder job for each retry of an array member that c is about to create. The map's key
+// is the ID of the original array.
 func (c *cloning) plannedMembers() map[entropy.JobID][]*entropy.Job {
 	planned := make(map[entropy.JobID][]*entropy.Job)
 	for _, u := range c.units {
@@ -86,7 +88,7 @@ func (c *cloning) plannedMembers() map[entropy.JobID][]*entropy.Job {
 func (s *System) retryOrder(ctx context.Context, ids []entropy.JobID) (rounds [][]int) {
 	jobs, open := make([]*entropy.Job, len(ids)), make([]int, len(ids))
 	jobdir.Parallel(len(ids), func(i int) {
-		j, _ := s.jobs.Find(ctx, ids[i]) // its retry reports the error
+		j, _ := s.jobs.Find(ctx, ids[i]) // the error is reported later, when the job is retried
 		jobs[i], open[i] = cmp.Or(j, new(entropy.Job)), i
 	})
 	for len(open) > 0 {
@@ -164,7 +166,7 @@ func (s *System) submittedAfter(ctx context.Context, id entropy.JobID, t *time.T
 		return false, nil
 	case err != nil || !j.CreatedAt.After(*t):
 		return false, err
-	case j.Spec.Array != nil: // a member may be created long after its array
+	case j.Spec.Array != nil: // compare the array's submission time: a member may be created much later
 		return s.submittedAfter(ctx, j.Spec.Array.Of, t)
 	}
 	return true, nil

@@ -167,7 +167,8 @@ func TestRebootFreesOrdinaryJobs(t *testing.T) {
 	})
 }
 
-// proves L-5: the previous boot of the control plane's own worker is known to be over.
+// proves L-5: when the worker inside the control plane's process registers after a reboot, its old attempts end at
+// once, because it cannot be a clone.
 func TestLocalRebootIsCertain(t *testing.T) {
 	withOriginal(t, "renamed", exclusiveSpecs["key"], func(l *lab, w *node, id entropy.JobID) {
 		l.crash()
@@ -180,8 +181,8 @@ func TestLocalRebootIsCertain(t *testing.T) {
 	})
 }
 
-// proves L-5: once an exact image has been seen running alongside its original, it cannot take over during a short
-// silence or a clean restart of the original.
+// proves L-5: once an exact disk image of a worker has been seen running alongside its original, it cannot take over
+// during a short silence or a clean restart of the original.
 func TestKnownCopyWaitsForTheLease(t *testing.T) {
 	withOriginal(t, "exact image", entropy.JobSpec{}, func(l *lab, w *node, _ entropy.JobID) {
 		c := w.changed(asReboot)

@@ -43,7 +43,7 @@ func (c *cloning) retry(ctx context.Context, r *entropy.BulkRequest, ids []entro
 			return err
 		}
 	}
-	c.changes, c.implied = nil, true // the changes do not apply to dependents
+	c.changes, c.implied = nil, true // r.Changes applies only to the named jobs, not to the dependents added below
 	if !r.Dependents {
 		return c.accept(ctx)
 	}
@@ -73,7 +73,8 @@ func (c *cloning) addNamed(ctx context.Context, id entropy.JobID) error {
 	return c.addJob(old)
 }
 
-// checkNamedMembers refuses to retry only some failed members of an array that has dependents, because those would fail again.
+// checkNamedMembers returns an error if the request retries only some of an array's failed members while other jobs
+// depend on the whole array. Retrying those dependents would be pointless, because they would fail again.
 func (c *cloning) checkNamedMembers(ctx context.Context) error {
 	checked, jobs := make(map[entropy.JobID]bool), c.s.jobs.WithRetries(c.plannedMembers())
 	for _, u := range c.units {
@@ -104,8 +105,9 @@ func (c *cloning) checkNamedMembers(ctx context.Context) error {
 	return nil
 }
 
-// replaceRuns makes a unit's retries replace all unsuccessful runs of its jobs. It returns a map from each ID by which
-// a dependency can refer to those runs or their arrays to the unit's corresponding job or array.
+// replaceRuns records in c.to that each new job of u replaces every unsuccessful run of the old job. A job's runs are
+// the original and its retries. A dependent may refer to any of those runs, or to the array that contains one. The
+// result maps each such ID to the corresponding job or array of u.
 func (c *cloning) replaceRuns(ctx context.Context, u unit) (map[entropy.JobID]entropy.JobID, error) {
 	work := map[entropy.JobID]entropy.JobID{u.id(): u.id()}
 	for _, old := range u.jobs() {
@@ -126,7 +128,8 @@ func (c *cloning) replaceRuns(ctx context.Context, u unit) (map[entropy.JobID]en
 	return work, nil
 }
 
-// earlierRuns returns a job's runs without those that this operation has created, so that a repeat has the same result.
+// earlierRuns returns the runs of j: the original job and its retries. It omits the retries that this operation has
+// created, so that a duplicate of the request has the same result.
 func (c *cloning) earlierRuns(ctx context.Context, j *entropy.Job) ([]*entropy.Job, error) {
 	runs, err := c.runs.Runs(ctx, j)
 	own := make(map[entropy.JobID]bool)
@@ -136,7 +139,8 @@ func (c *cloning) earlierRuns(ctx context.Context, j *entropy.Job) ([]*entropy.J
 	return slices.DeleteFunc(slices.Clone(runs), func(run *entropy.Job) bool { return own[reruns.SubmittedAs(run)] }), err
 }
 
-// addDependents adds the jobs that failed because of any run of a unit.
+// addDependents adds to the set to retry the jobs that failed because they depend on u, or on another run (the original
+// or a retry) of one of its jobs.
 func (c *cloning) addDependents(ctx context.Context, u unit) error {
 	work, err := c.replaceRuns(ctx, u)
 	if err != nil {
@@ -169,7 +173,8 @@ func (c *cloning) addDependents(ctx context.Context, u unit) error {
 	return nil
 }
 
-// unretried returns a job's current run, or nil if a run has succeeded, is unfinished or is about to be created.
+// unretried returns the newest run of j, where a run is the original job or a retry. It returns nil if no further retry
+// is needed, because a run has succeeded, is unfinished or is about to be created.
 func (c *cloning) unretried(ctx context.Context, j *entropy.Job) (*entropy.Job, error) {
 	runs, err := c.earlierRuns(ctx, j)
 	if err != nil || slices.ContainsFunc(runs, func(run *entropy.Job) bool { return c.to[run.ID] != "" || !reruns.Unsuccessful(run) }) {
@@ -210,8 +215,8 @@ func (c *cloning) dependents(ctx context.Context, sources []entropy.JobID) (jobs
 	return jobs, nil
 }
 
-// addDependent adds a job. For an array member it adds all unsuccessful members that have no newer run, except those
-// that a user canceled singly.
+// addDependent adds a dependent job to the set to retry. If the job is an array member, it adds all unsuccessful
+// members of that array that have not been retried yet, except those that a user canceled individually.
 func (c *cloning) addDependent(ctx context.Context, j *entropy.Job) error {
 	if j.Spec.Array == nil || c.to[j.Spec.Array.Of] != "" {
 		return c.addNamed(ctx, j.ID)

@@ -29,7 +29,8 @@ func powerAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 	return all
 }
 
-// hideEvacuatedJobs removes the jobs from the reports, if the caller may see only one tenant's.
+// hideEvacuatedJobs removes the job lists from the workers' evacuation reports if the caller is restricted to one
+// tenant, because the lists may include other tenants' jobs.
 func hideEvacuatedJobs(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
 	if entropy.PrincipalFrom(ctx).Within() == "" {
 		return workers
@@ -84,8 +85,8 @@ func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *ent
 	}
 }
 
-// releaseEvacuees stops the members of the multi-node job j that are on evacuated workers and were waiting for the
-// checkpoint that j has just saved.
+// releaseEvacuees is called when j has saved a checkpoint. If j is a multi-node job, members on workers that are being
+// evacuated may have been waiting for that checkpoint. releaseEvacuees tells those workers to stop them.
 func (s *System) releaseEvacuees(j *entropy.Job) {
 	for _, m := range j.Members() {
 		awaits := func(e entropy.EvacuatedJob) bool { return e.AwaitsSave && e.AssignmentID == m.AssignmentID }

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
-// withReassignTime returns a lost job with the time at which it will be reassigned. That time allows for
-// periods in which the control plane could not receive heartbeats.
+// withReassignTime returns a copy of a lost job whose RetryAt is the time at which the job will be reassigned. Periods
+// in which the control plane could not receive heartbeats postpone that time. Other jobs are returned unchanged.
 func (s *System) withReassignTime(j *entropy.Job) *entropy.Job {
 	t := j.Awaited()
 	if t == nil || j.RetryAt == nil {
@@ -85,7 +85,8 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	return x, nil
 }
 
-// explainLease adds why a running job stays on a silent worker, or that its lease is too short for a failover.
+// explainLease updates the summary of a running job in two cases: its worker has stopped responding but the lease has
+// not expired yet, or the lease is too short to survive a failover of the control plane.
 func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 	if j.State != entropy.Running || j.Lease == nil || len(x.Causes) > 0 {
 		return
@@ -100,7 +101,7 @@ func (s *System) explainLease(j *entropy.Job, x *entropy.Explanation) {
 	}
 }
 
-// explainUnfit adds the fault that the worker of a running or lost job reports.
+// explainUnfit adds a note to x if the job is running or lost and its worker has reported a fault, such as a full disk.
 func (s *System) explainUnfit(j *entropy.Job, x *entropy.Explanation) {
 	if t := j.LastAttempt(); t != nil && (j.State == entropy.Running || j.State == entropy.Lost) {
 		if w, _ := s.registry.Info(t.WorkerID); w.State == entropy.WorkerAlive && w.Unfit != "" {

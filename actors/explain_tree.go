@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
-// explainLoan adds a note if a running actor is lending its slot, or a finished one has left jobs running.
+// explainLoan adds a note to x if an actor job has unfinished descendants. While the job runs, it lends its slot to
+// jobs deeper in a job tree. If it has succeeded, the descendants keep running.
 func (s *System) explainLoan(j *entropy.Job, x *entropy.Explanation) {
 	if children, all := s.trees.unfinished(j.ID); all > 0 && j.State == entropy.Running {
 		note := fmt.Sprintf("it lends its slot and CPUs to deeper jobs while it has unfinished descendants (%d, of which %d are its children)", all, children)
@@ -31,8 +32,9 @@ func (s *System) explainFailedChild(ctx context.Context, j *entropy.Job, x *entr
 	}
 }
 
-// explainDeadlock prepends a deadlock to the causes of a queued child if its parent is among the jobs that
-// block it, and all of those have children that cannot start either.
+// explainDeadlock checks whether the queued child j is in a deadlock, and if so puts that first in x.Causes. In a
+// deadlock, the running jobs that hold what j needs, typically including its parent, all wait for children that cannot
+// make progress either.
 func (s *System) explainDeadlock(ctx context.Context, j *entropy.Job, x *entropy.Explanation) error {
 	for _, h := range x.Causes {
 		lendable := h.Code != planner.KeyHeld && !needsMoreThanCPUs(&j.Spec)
@@ -60,7 +62,8 @@ func (s *System) explainDeadlock(ctx context.Context, j *entropy.Job, x *entropy
 	return nil
 }
 
-// hasOrdinaryAncestor reports whether a job that is not an actor submitted j, or j's root.
+// hasOrdinaryAncestor reports whether the child j, or the root of its job tree, was submitted by a job that is not an
+// actor. Such a parent does not lend its slot to its children.
 func (s *System) hasOrdinaryAncestor(ctx context.Context, j *entropy.Job) bool {
 	if len(j.Ancestors()) == 0 {
 		return true

@@ -14,8 +14,8 @@ import (
 // feedBelow is the number of waiting members of a large array below which the feeder creates more.
 const feedBelow = 2 * entropy.ArrayPiece
 
-// lazyArrays tracks the arrays that are not fully expanded. It is updated on each commit, and is safe for
-// concurrent use.
+// lazyArrays tracks the large arrays whose members have not all been created yet. It is updated on each commit, and is
+// safe for concurrent use.
 type lazyArrays struct {
 	mu     sync.Mutex
 	arrays map[entropy.JobID]*lazyArray
@@ -86,7 +86,8 @@ func (r *lazyArrays) all() (all []lazyArray) {
 	return all
 }
 
-// loadLazyArrays loads the arrays that are not fully expanded. The graph and the quotas must be loaded first.
+// loadLazyArrays loads the arrays whose members have not all been created yet. The graph and the quotas must be loaded
+// first.
 func (s *System) loadLazyArrays(ctx context.Context) error {
 	s.lazyArrays.arrays = make(map[entropy.JobID]*lazyArray)
 	arrays, err := s.cfg.Journal.UnmadeArrays(ctx)

@@ -28,7 +28,7 @@ func TestGossipRespectsReassignAfter(t *testing.T) {
 		id := l.submit(entropy.JobSpec{Disconnect: entropy.Disconnect{ReassignAfter: entropy.Duration(time.Hour)}})
 		w.run()
 		w.beat()
-		for range 200 { // the first report that counts comes before the heartbeat is overdue
+		for range 200 { // gossip takes effect before the registry counts the heartbeat as overdue
 			l.pass(100 * time.Millisecond)
 			l.sys.Witness("w", false)
 			l.sys.Witness("w", true)

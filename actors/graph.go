@@ -122,8 +122,9 @@ func (g *graph) membersEnded(look []entropy.JobID, of entropy.JobID, n int, good
 	return g.appendAffected(look, of, false, false), ""
 }
 
-// appendAffected appends to look the jobs that depend on up, a job or array, and may now start or fail. The all
-// argument is true if that dependency has ended, and false if only one of its members has failed.
+// appendAffected finds the blocked jobs that may now start or fail because of the job or array with the ID up, and
+// appends them to the given slice. The all argument is true if that dependency has ended, and false if only one of its
+// members has failed. The good argument is false after a failure or cancellation.
 func (g *graph) appendAffected(look []entropy.JobID, up entropy.JobID, all, good bool) []entropy.JobID {
 	for _, id := range g.downstream[up] {
 		w := g.waiting[id]
@@ -155,8 +156,9 @@ func (w *waitingJob) needs(up entropy.JobID) bool {
 	return slices.ContainsFunc(w.after, func(d entropy.Dependency) bool { return d.Job == up && d.On != entropy.OnEnd })
 }
 
-// prune removes the dependencies that had already ended when the job was checked, possibly before it began to
-// wait. It returns true if none is left. The others then ended during the check, which must be repeated.
+// prune is called after a check has found a job still blocked. It removes the job's dependencies that the check saw as
+// ended; those may have ended before the job was added to the graph. It returns true if no dependency is left. That
+// means that the remaining ones ended during the check, so the check must be repeated.
 func (g *graph) prune(id entropy.JobID, at map[entropy.JobID]entropy.Standing) (again bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -204,7 +204,8 @@ func TestEndDuringSubmission(t *testing.T) {
 func TestGroupBesideActors(t *testing.T) {
 	inLab(t, func(l *lab) {
 		n := l.worker("w1")
-		_, _ = l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: "g", AssignmentID: "a"}}}) // its actor learns that there is none
+		// Make the job's actor cache "not found".
+		_, _ = l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{{JobID: "g", AssignmentID: "a"}}})
 		l.all(entropy.Submission{ID: "g", Spec: once(), Atomic: true})
 		j, err := l.sys.Cancel(context.Background(), "g", entropy.Operation{})
 		if err != nil || j.State != entropy.Canceled {

@@ -282,7 +282,7 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		}
 	}
 	for id := range a.created {
-		a.at[id] = entropy.Standing{State: entropy.Pending} // it has not ended
+		a.at[id] = entropy.Standing{State: entropy.Pending} // a dependency that is created in this group has not ended
 	}
 	now := a.s.cfg.Now()
 	var key *entropy.Dependency // the members of an array share one dependency slice, so evaluate it once

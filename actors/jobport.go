@@ -106,7 +106,8 @@ func (p *jobPort) Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimR
 	return jobs, err
 }
 
-// ClaimAhead is Claim that also returns the jobs that the worker claims ahead.
+// ClaimAhead is like Claim, but also returns prefetched assignments: jobs that stay queued, and that the worker may ask
+// to start when a slot becomes free.
 func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, []entropy.Assignment, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Wait.D()+replyTimeout)
 	defer cancel()
@@ -120,8 +121,8 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.C
 	return granted.Jobs, p.preview(ctx, w.ID, granted.Ahead), nil
 }
 
-// preview returns the assignments that earmarked jobs would have. If one of them cannot be claimed ahead it
-// returns none, because the others would overtake that job.
+// preview builds the assignments for the jobs that the scheduler has chosen for worker w to prefetch. It records
+// nothing. If one of the jobs cannot be prefetched, it returns none, because the others would overtake that job.
 func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []entropy.Assignment) {
 	questions := make([]es.Question, len(marks))
 	for i, m := range marks {

@@ -16,15 +16,18 @@ const (
 	// outageLeaseTTL is long enough for a 30 s outage of the control plane, plus one heartbeat interval before it, two
 	// after it, and a job's grace period.
 	outageLeaseTTL = time.Minute
-	// maxAnnouncement limits the wait in AnnounceStop, so that a shutdown fits the 30 s that the systemd unit allows.
+	// maxAnnouncement limits how long AnnounceStop waits for heartbeats, so that a shutdown fits the 30 s that the
+	// systemd unit allows.
 	maxAnnouncement = 15 * time.Second
 )
 
-// minLeaseTTL returns the lease that a job needs to survive a failover, or a multi-node job to
-// survive a crash of the control plane. It returns 0 for other jobs.
+// minLeaseTTL returns the shortest lease that a job may get, or 0 if it needs no longer lease than usual. A multi-node
+// job needs a lease that outlasts a crash of the control plane. If there is a standby, a job that must not run twice
+// needs one that outlasts a failover.
 //
-// A LeaseTTL below the default is kept. Workers of earlier releases renew every lease by that value but
-// derive the grace period from the job's own lease, so they would stop healthy jobs.
+// If Config.LeaseTTL is below the default, leases are not lengthened to outageLeaseTTL. Workers of earlier releases
+// renew every lease by Config.LeaseTTL but derive the grace period from the job's own lease, so they would stop healthy
+// jobs.
 func (s *System) minLeaseTTL(spec *entropy.JobSpec) (ttl time.Duration) {
 	var long time.Duration
 	if s.cfg.LeaseTTL >= DefaultLeaseTTL {
@@ -65,8 +68,9 @@ func (s *System) AnnounceStop(ctx context.Context) {
 	}
 }
 
-// extendLeases adds the extensions of an announced stop to the answer to a heartbeat, once they are durable.
-// After the restart, it asks the worker to give them up.
+// extendLeases fills in the lease extensions of a heartbeat reply. After AnnounceStop, it extends the leases of the
+// worker's multi-node jobs, and saves the extensions before it reports them. After the control plane has restarted, it
+// asks the worker to give them up.
 func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, h *entropy.Heartbeat, reply *entropy.HeartbeatReply) {
 	reply.Extend = s.extensions.Withdraw(w, h)
 	if granted := s.extensions.Grant(w, h.Held, s.listening.Now()); len(granted) > 0 {
@@ -79,8 +83,9 @@ func (s *System) extendLeases(ctx context.Context, w entropy.WorkerID, h *entrop
 	}
 }
 
-// restoreExtensions recovers the lease extensions of a job's members. A restored or promoted copy cannot know
-// whether any were granted in the history that it lost, so it assumes that they were.
+// restoreExtensions reloads the lease extensions that the members of a multi-node job got before a shutdown. A control
+// plane that was restored from a backup or promoted from standby may have lost the record of an extension, so it
+// assumes that every member has one.
 func (s *System) restoreExtensions(j *entropy.Job, l *Liveness) {
 	for _, m := range j.Members() {
 		s.extensions.Restore(m.AssignmentID, m.WorkerID, l.Extended[m.AssignmentID])

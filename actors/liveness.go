@@ -29,8 +29,9 @@ func (l *Liveness) seen(w entropy.WorkerID) time.Time { return cmp.Or(l.Seen[w],
 // idleSaveInterval replaces saveInterval while no job has a lease, to spare flash storage.
 const idleSaveInterval = 10 * time.Second
 
-// livenessInterval returns how often the record is saved. An old record cannot end a lease early, because a restart
-// sets the listening clock back with it. It could only prolong one, which matters only while there are leases.
+// livenessInterval returns how often the [Liveness] record is saved. A stale record cannot end a lease early, because
+// the clock that measures leases is restored from the same record. It can only prolong a lease, so frequent saves
+// matter only while some job has one.
 func (s *System) livenessInterval() time.Duration {
 	if s.tally.anyLeased() {
 		return saveInterval
@@ -54,8 +55,9 @@ func absences(l *Liveness, now time.Time) []entropy.Absence {
 // Absences returns the control plane's downtimes, oldest first. They are accurate to a few seconds.
 func (s *System) Absences() []entropy.Absence { return s.away }
 
-// unsavedSilence returns how much silence a restart could wrongly attribute to a worker that is heard now, given
-// the saved record. Restarts do not add to it: each continues from the same record.
+// unsavedSilence returns how long worker w would seem to have been silent if the control plane restarted now from the
+// saved [Liveness] record. The caller has just heard from w, so any such silence would be wrong. Repeated restarts do
+// not add to it, because each starts from the same record.
 func (s *System) unsavedSilence(w entropy.WorkerID) time.Duration {
 	l := s.saved.onDisk.Load()
 	heard, ok := l.Heard[w]
@@ -65,10 +67,10 @@ func (s *System) unsavedSilence(w entropy.WorkerID) time.Duration {
 	return max(0, l.Listening-heard-s.restartSlack())
 }
 
-// saveHeard returns once a restart would not overestimate the silence of a worker that was just heard from. A
-// restart adds restartSlack to the saved time, so a worker that reports regularly never waits here. One that had
-// been silent for longer at the last save waits for one write. The worker treats the reply as a renewal, and its
-// leases must not expire here before they do on the worker (L-2, L-3).
+// saveHeard is called before replying to a worker. It saves the [Liveness] record if a restart would otherwise count
+// the worker as having been silent. The worker treats the reply as a lease renewal, and its leases must not expire on
+// the control plane before they do on the worker (L-2, L-3). A worker that reports regularly needs no write, because a
+// restart adds restartSlack to its saved heartbeat time.
 func (s *System) saveHeard(ctx context.Context, w entropy.WorkerID) error {
 	if s.unsavedSilence(w) == 0 {
 		return nil
@@ -76,9 +78,10 @@ func (s *System) saveHeard(ctx context.Context, w entropy.WorkerID) error {
 	return s.saveLiveness(ctx, w)
 }
 
-// limitRenewal completes the reply to a heartbeat. While the disk is full, the leases of a worker that was silent
-// at the last save cannot be renewed in full, but the reply must still be sent (H-3). It then shortens the
-// renewal to the time that would be left after an immediate restart. Each later heartbeat does the same.
+// limitRenewal makes sure that a heartbeat reply promises no more lease time than a restart would honor. Normally
+// saveHeard ensures that. While the disk is full it cannot write, but the reply must still be sent (H-3). limitRenewal
+// then shortens the renewal to the time that would be left after an immediate restart, and does so again for each later
+// heartbeat.
 func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *entropy.HeartbeatReply) error {
 	err := s.saveHeard(ctx, w)
 	if entropy.ErrorCode(err) != entropy.CodeDiskFull {
@@ -88,9 +91,9 @@ func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *en
 	return nil
 }
 
-// saveLiveness writes the workers' last heartbeat times. Writes are serialized. If the sake argument is a worker's ID,
-// the write is skipped when an earlier one has covered that worker, because the whole fleet waits here after a network
-// outage.
+// saveLiveness writes the workers' last heartbeat times. Writes are serialized. The sake argument is the worker that
+// needs the write, or "" to write unconditionally. The write is skipped if another call has already saved that worker's
+// heartbeat. Otherwise a fleet that returns from a network outage would cause one write per worker.
 func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error {
 	if err := ctx.Err(); err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "the call was canceled: %v", err)

@@ -25,7 +25,7 @@ func TestHeardJustBeforeACrash(t *testing.T) {
 		l.crash()
 		l.pass(13 * time.Second)
 		l.want(id, entropy.Running)
-		l.pass(10 * time.Second) // a restart adds an interval and half a second
+		l.pass(10 * time.Second) // a restart prolongs the lease by one heartbeat interval plus half a second
 		if j := l.job(id); j.State == entropy.Running {
 			t.Errorf("the lease of a silent worker does not end: %+v", j.Lease)
 		}
@@ -75,8 +75,8 @@ func TestHeardWhileTheDiskIsFull(t *testing.T) {
 	})
 }
 
-// proves L-2, L-3: workers that return together share a save. None is answered before a
-// save that holds its own heartbeat is durable.
+// proves L-2, L-3: workers that reconnect together share one write of the liveness record. No worker gets a reply
+// before a record with its own heartbeat is durable.
 func TestReturningWorkersShareASave(t *testing.T) {
 	inLab(t, func(l *lab) {
 		workers := []*node{l.worker("w1"), l.worker("w2"), l.worker("w3"), l.worker("w4")}
@@ -171,7 +171,7 @@ func TestTunnelWakesARestingWorker(t *testing.T) {
 		if w.claim(1); time.Since(began) != time.Millisecond {
 			t.Errorf("the claim ended after %s", time.Since(began))
 		}
-		for _, want := range []bool{true, false} { // an order waits for ten seconds
+		for _, want := range []bool{true, false} { // an unanswered tunnel request expires after ten seconds
 			l.pass(6 * time.Second)
 			w.beats++
 			if r, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}); err != nil || r.Tunnels != want {

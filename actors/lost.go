@@ -10,8 +10,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// lostByWorker indexes lost assignments by their silent worker. When the worker registers again, the jobs that it
-// no longer has need not wait for it. It is updated in commit order, and is safe for concurrent use.
+// lostByWorker indexes lost assignments by the unresponsive worker that held them. If that worker registers again
+// without one of those jobs, the job can be reassigned at once. The index is updated in commit order, and is safe for
+// concurrent use.
 type lostByWorker struct {
 	mu      sync.Mutex
 	workers map[entropy.WorkerID]map[entropy.JobID]entropy.AssignmentID

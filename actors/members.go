@@ -60,7 +60,8 @@ func (l *memberLeases) of(w entropy.WorkerID) (held []entropy.Held) {
 	return held
 }
 
-// lastClaim merges a worker's member assignments into the journal's record of its latest claim.
+// lastClaim returns a worker's latest claim (request for jobs) and the assignments that answered it. The arguments are
+// what the journal knows, which omits the members of multi-node jobs that l indexes. lastClaim adds those.
 func (l *memberLeases) lastClaim(w entropy.WorkerID, incarnation, seq uint64, items []entropy.Held) (uint64, uint64, []entropy.Held) {
 	for _, h := range l.of(w) {
 		l.mu.Lock()

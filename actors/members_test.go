@@ -51,8 +51,8 @@ func (n *node) joinFrom(restored string) entropy.ItemResult {
 	return r[0]
 }
 
-// proves J-16, L-3: a member whose reply was lost accepts again and counts its lease from the second request, so the
-// control plane must do the same.
+// proves J-16, L-3: if the reply to a member's ACK is lost, the member sends the ACK again and measures its lease from
+// then. The control plane must measure it the same way.
 func TestMemberAcceptsAgain(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.crew(entropy.JobSpec{})
@@ -77,8 +77,8 @@ func TestMemberAcceptsAgain(t *testing.T) {
 	})
 }
 
-// proves J-16: a member that was silent until its lease had ended may not start any more, though
-// the others still run: a successor could begin before it would stop.
+// proves J-16: a member of a multi-node job may not start after its lease has expired, even if the others are still
+// running. The job's next attempt could otherwise begin while that member runs.
 func TestMemberAcceptsTooLate(t *testing.T) {
 	inLab(t, func(l *lab) {
 		id, n := l.crew(entropy.JobSpec{})

@@ -23,8 +23,9 @@ type JobNumbers interface {
 const (
 	// numberWindow is how many numbers one query checks against the stored IDs.
 	numberWindow = 1000
-	// numberHorizon is how far ahead a submitted numeric ID is remembered. An ID beyond it is
-	// committed, and so found by the query, long before the counter reaches it.
+	// numberHorizon is how far above the last job number a submitted numeric ID can be and still be reserved in memory.
+	// A higher ID needs no reservation: its job is committed, and so found by NumericIDs, long before the numbers reach
+	// it.
 	numberHorizon = 100_000
 )
 
@@ -32,7 +33,7 @@ const (
 // a submission that is refused or repeated leaves a gap. It is safe for concurrent use.
 type numbering struct {
 	store  JobNumbers    // if nil, jobs get no numbers
-	lowest atomic.Uint64 // Policy.NextJobNumber
+	lowest atomic.Uint64 // the lowest number to give out; from Policy.NextJobNumber
 
 	mu      sync.Mutex
 	last    uint64          // the highest number given out or skipped

@@ -60,7 +60,8 @@ func TestAnOutageIsNotCharged(t *testing.T) {
 	}
 }
 
-// A job runs on while its worker is unreachable, and is meanwhile given to another worker or canceled.
+// A job keeps running while its worker is unreachable, and is meanwhile reassigned or canceled. The attempt's whole run
+// time still counts as usage.
 func TestAnAttemptOnASilentWorkerIsChargedInFull(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	for _, canceled := range []bool{false, true} {

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// patient is a spec whose silent worker keeps the job for ten minutes.
+// patient is the spec of a job that is reassigned only after its worker has been silent for ten minutes.
 var patient = entropy.JobSpec{Disconnect: entropy.Disconnect{ReassignAfter: entropy.Duration(10 * time.Minute)}}
 
 // proves J-11, H-1, L-3: a silent worker keeps its job for the time that the spec allows, and then the job is

@@ -81,9 +81,9 @@ func (s *System) followPolicy(p *entropy.Policy) {
 	s.retries.setPolicy(p)
 }
 
-// RemovalLock returns the lock that a prune holds from its last check until it has removed
-// something. Policy changes and submissions with dependencies wait for it. The journal's
-// committer and its taps never take it, so the holder may wait for a commit.
+// RemovalLock returns the lock that pruning holds from its final check that something may be removed until the removal
+// is done. Policy changes, which may pin jobs, and submissions with dependencies wait for the lock. The journal's
+// committer and its commit callbacks never take it, so the holder may wait for a commit.
 func (s *System) RemovalLock() sync.Locker { return &s.removal }
 
 // checkNewPins refuses to pin a job that does not exist: a prune may just have removed it.

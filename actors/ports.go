@@ -32,14 +32,14 @@ type Journal interface {
 	Events(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error)
 	Counts(ctx context.Context) (map[entropy.State]int64, error)
 	Workers(ctx context.Context) ([]*entropy.Worker, error)
-	// Retried returns how many jobs take up a retry slot, by queue.
+	// Retried returns, by queue, how many jobs count against the limit on concurrent retries.
 	Retried(ctx context.Context) (map[string]int, error)
 	// Waiting returns the number of unfinished jobs that are not on a worker, by tenant.
 	Waiting(ctx context.Context) (map[string]int, error)
 	// EachPast calls f for every job that ended at or after since, and for those that have started and not ended.
 	// If gpus is true, it selects only jobs that request GPUs.
 	EachPast(ctx context.Context, since time.Time, gpus bool, f func(*entropy.Job) error) error
-	// Document returns a document, or CodeNotFound.
+	// Document returns the state of an entity such as the policy, an array, a schedule or an action, or CodeNotFound.
 	Document(ctx context.Context, entity string) (entropy.Document, error)
 	// Documents calls f with every document of a kind, by ID.
 	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
@@ -47,7 +47,7 @@ type Journal interface {
 	Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error)
 	// Leases returns the assignments that hold a lease at a worker.
 	Leases(ctx context.Context, w entropy.WorkerID) ([]entropy.Held, error)
-	// LastClaim returns a worker's newest claim and the set it was granted.
+	// LastClaim identifies a worker's newest claim (request for jobs), and returns the assignments that answered it.
 	LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error)
 	// Operation returns the record of a completed operation, or nil.
 	Operation(ctx context.Context, principal, id string) (*entropy.OperationRecord, error)
@@ -88,13 +88,14 @@ type Journal interface {
 
 // Liveness is the heartbeat state that must survive a restart.
 type Liveness struct {
-	Listening time.Duration                      // see fleet.Listening
-	Heard     map[entropy.WorkerID]time.Duration // each worker's last heartbeat, in listening time
-	Seen      map[entropy.WorkerID]time.Time     // the same by the wall clock
+	Listening time.Duration                      // total time for which the control plane could receive heartbeats
+	Heard     map[entropy.WorkerID]time.Duration // the value of Listening at each worker's last heartbeat
+	Seen      map[entropy.WorkerID]time.Time     // each worker's last heartbeat, by the wall clock
 	Away      []entropy.Absence                  // the control plane's downtimes, oldest first
 	SavedAt   time.Time                          // wall clock time, set by LoadLiveness; zero if unknown
 
-	// Extended has the listening times at which extended leases count as renewed.
+	// Extended holds the leases that were extended to outlast a restart. Each counts as renewed at the given value of
+	// Listening, which may be in the future.
 	Extended map[entropy.AssignmentID]time.Duration
 }
 
@@ -124,8 +125,8 @@ type Config struct {
 	// Disk lets the system measure and free the disk space of tenants. Nil means that it cannot,
 	// and that TenantPolicy.MaxDisk is not enforced.
 	Disk DiskStore
-	// Orders issues the orders of actions to executors. Nil means that there are no
-	// executors: actions wait until they expire.
+	// Orders sends actions to the executors that run them; an order is the message for one attempt. Nil means that
+	// there are no executors: actions wait until they expire.
 	Orders action.Orders
 	// OnlyCommands limits Orders to these commands. Nil means all.
 	OnlyCommands []string
@@ -135,10 +136,12 @@ type Config struct {
 	User func(principal string) (entropy.Principal, bool)
 	// CheckSecrets returns an error if a job's stored secrets do not exist. Nil means that they are not checked.
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
-	// Heard gets the assignments of each heartbeat, and returns HeartbeatReply.Proceed. It must not block.
-	// Nil means that workers send no samples.
+	// Heard is called with the assignments that each heartbeat lists. It returns the members of multi-node jobs that
+	// may now start (HeartbeatReply.Proceed). It must not block. If it is nil, workers are told to send no usage
+	// samples.
 	Heard func(w entropy.WorkerID, held []entropy.Held) []entropy.AssignmentID
-	// CheckNotify returns why a job's target cannot be notified. Nil means that there are no targets.
+	// CheckNotify returns an error if the notification target in spec.Notify cannot be used. Nil means that the control
+	// plane sends no notifications.
 	CheckNotify func(ctx context.Context, spec *entropy.JobSpec) error
 	// Waits returns a human-readable note on which executor an action's order will wait for, or "" if no note is
 	// needed. The action's actor calls it. It may be nil.
@@ -170,8 +173,8 @@ type Config struct {
 
 	// Shards is the number of independently locked shards in the directory of job actors. 0 means 32.
 	Shards int
-	// Conductor makes a run repeatable, for the seeded harness. Nil means none. Under a conductor
-	// that runs the timers, as entropytest's does, the system starts no background goroutine, and
+	// Conductor schedules goroutines deterministically, so that a test run can be repeated from a seed. Nil means none.
+	// If the conductor also runs the timers, as entropytest's does, the system starts no background goroutine, and
 	// leases and ACKs never expire.
 	Conductor es.Conductor
 
@@ -182,11 +185,11 @@ type Config struct {
 	Alarms func(ctx context.Context) []string
 	// Expired reports whether retention has pruned a job's output and its artifacts. If it is nil, nothing expires.
 	Expired func(j *entropy.Job) (output, files bool)
-	// TakenOver has the assignments that were running in the data of the last restore or
-	// promotion. They may have ended in the history that was lost.
+	// TakenOver holds the assignments that the journal showed as running when it was last restored from a backup or
+	// promoted from standby. They may have ended since, in events that this copy of the journal lacks.
 	TakenOver map[entropy.AssignmentID]bool
-	// Brakes returns the current brakes, which keep jobs off workers where such jobs keep failing. The result must
-	// reflect every commit so far. The function must not block. If it is nil, there are no brakes.
+	// Brakes returns the current brakes. A brake keeps a kind of job off a worker on which that kind keeps failing. The
+	// result must reflect every commit so far. The function must not block. If it is nil, there are no brakes.
 	Brakes func() *brake.Set
 	// Resumed is called after a worker or its GPU was resumed, even if that recorded nothing. It may be nil.
 	Resumed func(w entropy.WorkerID, gpu *entropy.Device) // gpu is nil for the whole worker

@@ -16,8 +16,8 @@ import (
 var _ entropy.BatchService = (*System)(nil)
 
 const (
-	// probeTimeout is how long workers have to answer a directory probe, and probeGrace how long the
-	// others have once enough of them see the directory.
+	// probeTimeout is how long workers have to report whether they can see a directory. Once enough workers for the job
+	// have confirmed that they can, the remaining ones get only probeGrace more.
 	probeTimeout = 5 * time.Second
 	probeGrace   = 250 * time.Millisecond
 	// maxProbed bounds the workers that one probe asks. Any worker checks again before it runs the job.
@@ -32,7 +32,7 @@ func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (
 	}
 	workers := s.toProbe(&p)
 	report.Outdated = slices.DeleteFunc(slices.Sorted(slices.Values(workers)), func(w entropy.WorkerID) bool { return !s.outdatedForBatch(w) })
-	if p.Dir.Inode == 0 { // there is nothing to compare
+	if p.Dir.Inode == 0 { // without an inode, workers cannot tell whether they see the same directory
 		return report, nil
 	}
 	if err := p.Dir.Validate(); err != nil {
@@ -80,7 +80,7 @@ func (s *System) toProbe(p *entropy.DirectoryProbe) (list []entropy.WorkerID) {
 
 // probe sends a directory probe to one worker. It returns nil if the worker did not answer.
 func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *entropy.DirectoryProbe) *entropy.DirectoryAccess {
-	s.scheduler.Tell(scheduler.Withdraw{Worker: w}) // an idle worker may be dormant; ending its claim wakes it
+	s.scheduler.Tell(scheduler.Withdraw{Worker: w}) // wake a dormant worker by ending its long poll for jobs
 	conn, err := s.tunnels.Open(ctx, w, entropy.TunnelOrder{Probe: p})
 	if err != nil {
 		return nil

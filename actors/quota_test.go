@@ -73,7 +73,7 @@ func TestMaxQueued(t *testing.T) {
 		if err := l.offer(ofAnn("c"), ofAnn("a")); err != nil {
 			t.Errorf("a repeat: %v", err)
 		}
-		l.submit(entropy.JobSpec{}) // another tenant's
+		l.submit(entropy.JobSpec{}) // another tenant's job is not affected
 		if u := l.use("ann"); u.Queued != 3 {
 			t.Errorf("it has %+v", u)
 		}

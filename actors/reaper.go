@@ -141,7 +141,8 @@ func (t *trees) isUnfinished(id entropy.JobID) bool {
 	return t.lineage[id] != nil
 }
 
-// checkTrees asks the reaper to check the actors that a commit affects, and returns the commit's slot loans.
+// checkTrees asks the reaper to check the actor jobs that a commit affects. It returns, for the scheduler, the actor
+// jobs that have started or stopped lending their slot to descendants.
 func (s *System) checkTrees(news *treeNews) []scheduler.Loan {
 	if ids := news.check; len(ids) > 0 {
 		slices.Sort(ids)

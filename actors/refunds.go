@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
-// refunds holds the recent losses that may still turn out to be part of an outage. In a power cut, one worker is
-// often declared lost before the others are noticed. The list does not survive a restart.
+// refunds holds the recently lost attempts that may still turn out to be part of a wider outage. Such a loss is
+// refunded: it does not count against the job's retry limit. That often cannot be decided at once, because in a power
+// cut one worker is declared lost before the others are noticed. The list does not survive a restart.
 type refunds struct {
 	mu     sync.Mutex
 	losses []recentLoss
@@ -19,17 +20,19 @@ type refunds struct {
 type recentLoss struct {
 	job        entropy.JobID
 	assignment entropy.AssignmentID
-	at         time.Duration // listening time
+	at         time.Duration // when the loss was recorded, by the fleet.Listening clock
 	tried      int           // how many workers were down when a refund was last tried
 }
 
-// outage returns the workers that went down recently. Workers that lose power together
-// were last heard up to a heartbeat apart, so one counts as down before its leases expire.
+// outage returns the workers that went down recently. A worker counts as down after 3/5 of a lease TTL without a
+// heartbeat. A full TTL would miss workers that lost power together, because their last heartbeats can be up to one
+// interval apart.
 func (s *System) outage() *entropy.Outage {
 	return s.registry.Down(s.listening.Now(), s.cfg.LeaseTTL*3/5, s.cfg.Now())
 }
 
-// noteLoss remembers a loss that a commit has counted, unless its worker reported it.
+// noteLoss adds a job to s.refunds if the commit counted a lost attempt against its retry limit. It ignores a loss that
+// the worker itself reported.
 func (s *System) noteLoss(before, j *entropy.Job) {
 	if before == nil || j.Losses <= before.Losses || j.State.Terminal() || before.Lease == nil {
 		return

@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
-// Restrict adds, changes or lifts a restriction of a worker; see [entropy.Worker.Restrict].
+// Restrict adds, changes or lifts a restriction, which limits the jobs of one tenant that a worker receives; see
+// [entropy.Worker.Restrict].
 func (s *System) Restrict(ctx context.Context, id entropy.WorkerID, r entropy.Restriction, isNew bool) error {
 	ref, ok := s.sessionOf(id)
 	if !ok {

@@ -129,7 +129,7 @@ func TestRetryAfterDependencyIDIsReused(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.journal.Store.Forget("job:prep")
-		<-time.After(time.Minute) // its actor leaves memory
+		<-time.After(time.Minute) // wait until the pruned job's actor is evicted
 		if _, err := l.sys.Submit(ctx, []entropy.Submission{{ID: "prep", Spec: spec, Hold: true}}); err != nil {
 			t.Fatal(err)
 		}

@@ -175,8 +175,9 @@ func (r *retries) setPolicy(p *entropy.Policy) {
 	}
 }
 
-// retryLevels has the retry slots of each depth in a job tree; ordinary jobs have depth 0. With
-// shared slots, a queued retry could wait for an actor whose child waits for its retry slot.
+// retryLevels limits concurrent retries separately for each depth in a job tree; ordinary jobs have depth 0. A shared
+// limit could deadlock: a queued retry holds the last retry slot and waits for an actor job to free its worker, while
+// that actor waits for a child that needs a retry slot.
 type retryLevels [entropy.MaxDepth + 1]*retries
 
 func newRetryLevels(wake func(entropy.JobID)) (l retryLevels) {

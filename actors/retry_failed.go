@@ -77,13 +77,14 @@ func (c *cloning) failedJob(ctx context.Context, f entropy.JobFilter, number uin
 	if runs, err := c.runs.Runs(ctx, j); err != nil || reruns.Current(runs).ID != j.ID {
 		return nil, err
 	}
-	if len(j.Spec.Labels) >= entropy.MaxLabels { // retries are found by a label
+	if len(j.Spec.Labels) >= entropy.MaxLabels { // no room for the label that links a retry to its original
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %d has too many labels to track its retries; if it has none, run: entropy retry %s", number, j.ID)
 	}
 	return j, nil
 }
 
-// addSomeMembers adds members of an array, which may still be running, as a new array.
+// addSomeMembers adds the given members of an array to the set to retry. Their retries form a new array. The original
+// array may still be running.
 func (c *cloning) addSomeMembers(ctx context.Context, id entropy.JobID, members []jobdir.Member) error {
 	a, t, err := c.s.jobs.Tally(ctx, id)
 	if err == nil && a == nil {

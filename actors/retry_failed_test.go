@@ -151,7 +151,7 @@ func TestADependentOfSeveralRetriesRunsOnce(t *testing.T) {
 				}
 				for i, id := range order {
 					l.pass(time.Second)
-					if i == 1 { // only the original has this dependent
+					if i == 1 { // add a dependent of the original "publish", which already has a retry
 						l.all(entropy.Submission{ID: "late", Spec: once("publish")})
 						l.pass(time.Second)
 					}
@@ -212,7 +212,8 @@ func TestRetryFailedRunsTheDependentsOfEarlierRuns(t *testing.T) {
 	}
 }
 
-// A user has cloned a dependent so that it waits for a retry, and that retry fails too.
+// A user has cloned a dependent so that the clone waits for a retry, and that retry fails too. A bulk retry must then
+// rerun the clone, but not the original dependent as well.
 func TestAClonedDependentRunsOnce(t *testing.T) {
 	inLab(t, func(l *lab) {
 		w, other := l.worker("w"), once("prep")

@@ -46,8 +46,8 @@ func (l *lab) info(name string) entropy.ScheduleInfo {
 	return info
 }
 
-// firings returns the nominal times of the jobs of a schedule, in order. Two jobs
-// of one nominal time fail the test.
+// firings returns the sorted times for which a schedule's jobs were scheduled. It fails the test if two jobs have the
+// same time.
 func (l *lab) firings(name string) []string {
 	l.t.Helper()
 	synctest.Wait()
@@ -66,7 +66,7 @@ func (l *lab) firings(name string) []string {
 	return at
 }
 
-// wantFirings checks that the nominal times of a schedule's jobs, with prefix removed, equal want.
+// wantFirings checks that the scheduled times of a schedule's jobs, with prefix removed, equal want.
 func (l *lab) wantFirings(name, prefix, want string) {
 	l.t.Helper()
 	var got []string
@@ -147,8 +147,8 @@ func TestScheduleThatCannotFire(t *testing.T) {
 	})
 }
 
-// proves H-12: after downtime that spans many nominal times, each catch-up mode behaves as documented, and the journal
-// records the skipped firings.
+// proves H-12: after downtime that spans many scheduled firings, each catch-up mode behaves as documented, and the
+// journal records the skipped firings.
 func TestScheduleDowntime(t *testing.T) {
 	for _, c := range []struct {
 		catchUp entropy.CatchUp
@@ -487,7 +487,8 @@ func TestUnsettledClock(t *testing.T) {
 	})
 }
 
-// proves H-12: anything that becomes due by the steady time while the clock is unsettled waits until it has settled
+// proves H-12: after the wall clock is set back, schedules, start times and deadlines wait until it is trusted again,
+// even if they become due by the monotonic clock meanwhile.
 func TestUnsettledClockHolds(t *testing.T) {
 	inSteppedLab(t, func(l *lab, step func(time.Duration)) {
 		l.schedule(nightly("s", "@hourly"))
@@ -510,7 +511,7 @@ func TestUnsettledClockHolds(t *testing.T) {
 	})
 }
 
-// proves H-12: a schedule that reuses a deleted schedule's name has its own firings, even for a nominal time at which
+// proves H-12: a schedule that reuses a deleted schedule's name has its own firings, even for a scheduled time at which
 // the old one fired.
 func TestFiringsOfANamesake(t *testing.T) {
 	inSteppedLab(t, func(l *lab, step func(time.Duration)) {

@@ -67,7 +67,7 @@ func TestScripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got string
-			var log lockedLog // an hour with a full disk is 12,000 warnings
+			var log lockedLog // shown only on failure: an hour with a full disk logs 12,000 warnings
 			defer func() {
 				if t.Failed() {
 					t.Log(log.text.String())

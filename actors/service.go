@@ -91,7 +91,8 @@ func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []ad
 	return results, nil
 }
 
-// submission returns the command that creates one job, and its ID. Call done once it is answered.
+// submission returns the command that creates one job, and its ID. Call done once the job's actor has answered the
+// command, to release the quota reserved for the job.
 func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission) (_ *job.Command, _ entropy.JobID, done func(), _ error) {
 	id, fresh, err := s.submissionID(&sub.Submission, r.Scope())
 	switch err = cmp.Or(err, sub.Ticket.Err()); {

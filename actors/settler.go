@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
-// graphNews tells the settler which jobs may be able to start, and which no longer wait.
+// graphNews is a message to the settler. The look field lists the blocked jobs whose dependencies must be checked
+// again, and the settled field the jobs that are no longer blocked.
 type graphNews struct{ look, settled []entropy.JobID }
 
 // settleTick is the timer message that rechecks the jobs that were notified but are still blocked.
@@ -90,7 +91,7 @@ func (s *settler) requeueStale() {
 	}
 }
 
-// pump checks queued jobs until settleWindow is full.
+// pump checks queued jobs until none is left or settleWindow notifications are outstanding.
 func (s *settler) pump() {
 	for len(s.queue) > 0 && len(s.notified) < settleWindow {
 		n := min(len(s.queue), settleBatch)

@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// shardSaver is a member that saves with the worker's own code.
+// shardSaver is a member of a multi-node job that saves its part of each checkpoint (its shard) with the real worker
+// code.
 type shardSaver struct {
 	*node
 	rank  int
@@ -61,7 +62,7 @@ func (m *shardSaver) look(final bool) saves.Result {
 	return result
 }
 
-// finish saves the shard that the member marked last, and reports the member as failed.
+// finish saves the last shard that the member marked as ready, and reports the member as failed.
 func (m *shardSaver) finish() {
 	for result := saves.Saved; result != saves.Nothing; {
 		result = m.look(true)
@@ -69,7 +70,7 @@ func (m *shardSaver) finish() {
 	m.complete(m.held[0], entropy.OutcomeFailed)
 }
 
-// lookInTurns gives the members time to agree on a step, and to save it.
+// lookInTurns lets the two members alternately try to save, often enough for them to agree on a step and save it.
 func lookInTurns(members [2]*shardSaver) {
 	for i := range 20 {
 		members[i%2].look(false)
@@ -83,7 +84,7 @@ func (m *shardSaver) wantStatus(want string) {
 	}
 }
 
-// wantWhole restores the job's checkpoint, and checks that it has one step of both members.
+// wantWhole restores the job's checkpoint, and checks that it holds both members' files for the given step.
 func (m *shardSaver) wantWhole(step int) {
 	t := m.l.t
 	t.Helper()

@@ -36,8 +36,9 @@ func submittedOf(id entropy.JobID, spec *entropy.JobSpec) submitted {
 	return submitted{id, spec, false}
 }
 
-// chainSingletons adds the dependencies of a group's singletons. It does not update the specs' hashes, so that a
-// repeated submission is still recognized as a duplicate. The caller holds s.singletons until the group is committed.
+// chainSingletons makes each job in g that has --dependency=singleton depend on the earlier unfinished jobs with its
+// name. It does not update the specs' hashes, so that a repeated submission is still recognized as a duplicate. The
+// caller holds s.singletons until the group is committed.
 func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner string) error {
 	order, after := inDependencyOrder(g), make(map[entropy.JobID][]entropy.Dependency)
 	for i, x := range order {
@@ -56,7 +57,7 @@ func (s *System) chainSingletons(ctx context.Context, g *entropy.Group, owner st
 	for i := range g.Jobs {
 		if j := &g.Jobs[i]; isSingleton(&j.Spec) {
 			j.Spec.After = after[submittedOf(j.ID, &j.Spec).id]
-			if j.Spec.Array != nil { // its members share their name too
+			if j.Spec.Array != nil { // the members have the same name, so they must also run one at a time
 				j.Spec.Array.MaxRunning = 1
 			}
 		}

@@ -55,7 +55,7 @@ type System struct {
 	policy     atomic.Pointer[entropy.Policy]
 	removal    sync.RWMutex  // see RemovalLock
 	singletons sync.Mutex    // see chainSingletons
-	recovering chan struct{} // a lock; see Bulk
+	recovering chan struct{} // a semaphore of size one that serializes bulk retries
 	refusals   refusals
 	bell       *bell.Bell
 	tunnels    *tunnel.Broker
@@ -146,7 +146,7 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		return nil, err
 	}
 	if _, ok := cfg.Conductor.(timekeeper); ok {
-		return s, nil // the listening clock never starts
+		return s, nil // the clock that measures leases never starts, so none expires
 	}
 	background, stop := context.WithCancel(context.Background())
 	s.stop = stop
@@ -310,7 +310,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 			}
 		}
 		s.jobs.Tell(string(j.ID), revive)
-		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // it may wait for children that were lost
+		if j.Spec.Actor && s.cfg.TakenOver[j.Lease.AssignmentID] { // a restore may have lost children that it waits for
 			s.jobs.Tell(string(j.ID), &job.Command{Cmd: entropy.Requeue{Restored: true,
 				Message: "because a restore or promotion may have lost its messages and children"}})
 		}
@@ -347,11 +347,11 @@ func (s *System) sessionOf(id entropy.WorkerID) (es.Ref, bool) {
 }
 
 const (
-	listeningTick = 100 * time.Millisecond // the listening time counted for a pause of the process
+	listeningTick = 100 * time.Millisecond // how far the lease clock advances while the process is suspended
 	saveInterval  = 500 * time.Millisecond
 )
 
-// listen drives the listening clock and periodically saves the workers' heartbeat times.
+// listen advances s.listening, the clock that measures leases, and periodically saves the workers' heartbeat times.
 func (s *System) listen(ctx context.Context) {
 	every := saveInterval
 	if s.cfg.Heartbeat < 8*saveInterval { // a slightly late tick must not look like a pause of the process

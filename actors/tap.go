@@ -172,8 +172,9 @@ func (s *System) wakeWaiters(before, j *entropy.Job) {
 	}
 }
 
-// judge reports an ended attempt to the probation of its workers. A success counts in a worker's favor, and a loss
-// against it. A job's own failure does not count.
+// judge reports the outcome of an ended attempt to its workers' sessions, in case a worker is on probation after a
+// quarantine. A success counts in the worker's favor, and a lost attempt against it. A job's own failure does not
+// count.
 func (s *System) judge(before, j *entropy.Job) {
 	if before == nil || before.Lease == nil || j.Lease != nil {
 		return
@@ -192,7 +193,7 @@ func (s *System) judge(before, j *entropy.Job) {
 	}
 }
 
-// judgeHost records the outcome of attempt a for the worker and the GPUs of its lease.
+// judgeHost is judge for one worker, the holder of the given lease.
 func (s *System) judgeHost(j *entropy.Job, lease *entropy.Lease, a *entropy.Attempt) {
 	w := lease.WorkerID
 	switch {

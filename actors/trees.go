@@ -32,10 +32,10 @@ func (noTrees) JobEvents(context.Context, entropy.JobID, uint64, uint64) ([]entr
 // use.
 type trees struct {
 	mu      sync.Mutex
-	lineage map[entropy.JobID]*entropy.Lineage // by unfinished descendant
+	lineage map[entropy.JobID]*entropy.Lineage // the ancestors of each unfinished descendant
 	below   map[entropy.JobID]*family          // by actor, for those with unfinished descendants
 	leased  map[entropy.JobID]bool             // actors with a lease
-	sizes   map[entropy.JobID]*treeSize        // by root; a cache
+	sizes   map[entropy.JobID]*treeSize        // cached number of jobs in each tree, by its root
 }
 
 // family is the unfinished descendants of one actor.
@@ -138,7 +138,7 @@ func (t *trees) remove(j *entropy.Job, news *treeNews) (childless bool) {
 	return parent.children == 0
 }
 
-// lenders returns the actors that have unfinished descendants, by ID.
+// lenders returns the sorted IDs of the actor jobs that have unfinished descendants, and therefore lend their slots.
 func (t *trees) lenders() []entropy.JobID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -162,7 +162,7 @@ func (t *trees) isOpen(actor, id entropy.JobID) bool {
 	return t.lineage[id] != nil && slices.Contains(t.lineage[id].Ancestors, actor)
 }
 
-// uncanceled returns an actor's unfinished descendants that were not asked to cancel, by ID.
+// uncanceled returns the sorted IDs of an actor job's unfinished descendants whose cancellation has not been requested.
 func (t *trees) uncanceled(id entropy.JobID) (ids []entropy.JobID) {
 	t.mu.Lock()
 	if f := t.below[id]; f != nil {

@@ -205,7 +205,8 @@ func TestMailboxLimits(t *testing.T) {
 	})
 }
 
-// A job that was looked up just before its group was stored still starts.
+// A job's actor caches "not found" when a message arrives before the job exists. The job must still start if it is then
+// created by an atomic submission, which bypasses that actor.
 func TestJobStartsAfterAnEarlyMessage(t *testing.T) {
 	inLab(t, func(l *lab) {
 		w := l.actorWorker(1)

@@ -32,7 +32,7 @@ func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.Re
 		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which does not support tunnels", t.WorkerID, w.AgentVersion).
 			WithHint("upgrade the worker; its jobs keep running during the upgrade")
 	}
-	if t.End != "" { // an idle worker may be dormant; ending its claim wakes it
+	if t.End != "" { // the worker may be dormant by now; wake it by ending its long poll for jobs
 		s.scheduler.Tell(scheduler.Withdraw{Worker: t.WorkerID})
 	}
 	return s.tunnels.Open(ctx, t.WorkerID, entropy.TunnelOrder{JobID: r.JobID, AssignmentID: t.AssignmentID, Port: r.Port})
@@ -113,7 +113,7 @@ func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalR
 	if err != nil {
 		return err
 	}
-	if err := s.deliversSignals(out.Job); err != nil { // another attempt may run by now
+	if err := s.deliversSignals(out.Job); err != nil { // check again: a new attempt may have started on another worker
 		return err
 	}
 	lease := out.Job.Lease

@@ -25,7 +25,8 @@ func (s *System) caller(ctx context.Context) (entropy.WorkerID, es.Ref, error) {
 	return entropy.WorkerID(p.Name), ref, nil
 }
 
-// checkedCaller is like caller, but also checks that the incarnation is current.
+// checkedCaller is like caller, but also checks that the call comes from the worker's latest registration. The
+// incarnation is the number of that registration.
 func (s *System) checkedCaller(ctx context.Context, incarnation uint64) (entropy.WorkerID, error) {
 	w, ref, err := s.caller(ctx)
 	if err != nil {
@@ -168,7 +169,7 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 	if err != nil {
 		return nil, err
 	}
-	if len(r.Ended) > 0 && len(r.Items) <= entropy.MaxBatch { // the ACKs below then queue behind the starts, and learn their outcome
+	if len(r.Ended) > 0 && len(r.Items) <= entropy.MaxBatch { // assign prefetched jobs before sending their ACKs
 		if _, err := s.scheduler.Ask(ctx, &scheduler.Confirm{Worker: w, AckRequest: r}).Await(ctx); err != nil {
 			return nil, err
 		}
@@ -198,7 +199,7 @@ func (s *System) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy
 	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		x := r.Items[i]
 		cause := entropy.CauseRefused
-		if x.Transient && x.Message == "" { // a stopping worker returns its whole last claim, not only the grants
+		if x.Transient && x.Message == "" { // returned unstarted; a stopping worker does this with any assignment
 			cause = entropy.CauseReturned
 		} else if x.Transient {
 			cause = entropy.CauseTransient
@@ -304,6 +305,6 @@ func (s *System) awaitVerdict(ctx context.Context, c *entropy.Completion, q es.Q
 		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
 	}
 	if len(c.Artifacts) > 0 && (reply.Verdict == entropy.VerdictAccepted || reply.Verdict == entropy.VerdictSuperseded) {
-		s.cfg.Store.Discard(c.AssignmentID) // sets unpublished files aside as evidence
+		s.cfg.Store.Discard(c.AssignmentID) // uploads that were not published are kept for inspection
 	}
 }

@@ -84,7 +84,8 @@ func (d *Dispatcher) load() {
 	d.line, d.given = line, given
 }
 
-// restoreCommand rebuilds a command's circuit breaker and rate limiter. open holds its unfinished actions.
+// restoreCommand rebuilds a command's circuit breaker and rate limiter. The open argument lists the command's
+// unfinished actions.
 func (d *Dispatcher) restoreCommand(line *Line, command string, open []*entropy.Action) {
 	if rule := d.cfg.Rule(command); rule.BreakAfter == 0 && rule.Rate == 0 {
 		return

@@ -298,7 +298,7 @@ func (c *plane) report(typ, id string, r entropy.ActionReport, answer func(entro
 	c.turns()
 }
 
-// distort alters a report if the current mutant calls for it.
+// distort alters an executor's report if that is part of the bug (mutant) that this run injects.
 func (c *plane) distort(a *entropy.Action, typ string, r *entropy.ActionReport) {
 	l := a.Live()
 	if l == nil || l.Executor == "" {

@@ -31,7 +31,7 @@ type entry struct {
 	target          string
 	priority        int
 	version         uint64
-	first           bool // a compensation, which goes before the entity's other actions
+	first           bool // it undoes a failed action, so it goes before the entity's other actions
 	place           uint64
 	waits           bool // waiting to be dispatched
 	placed          bool // has a position in its entity's queue
@@ -43,7 +43,7 @@ type entry struct {
 // queue holds the actions of one entity.
 type queue struct {
 	active *entry   // the active action
-	line   []*entry // the others: compensations first, then by place
+	line   []*entry // the waiting actions: those with first set, then in order of arrival
 }
 
 // command holds the rate limiter, the circuit breaker and the ready actions of one command.
@@ -100,9 +100,9 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 	l.offer(e, now)
 }
 
-// lane returns the key under which actions run one at a time, normally the target entity. Users cannot run the commands
-// that change a job or a worker. For those targets, the key of a user's action therefore includes the tenant, so that
-// the action cannot hold up an operator or another tenant.
+// lane returns the key under which actions run one at a time, normally the target entity. If a user's action targets a
+// job, array or worker, the key also includes the tenant, so that the action cannot hold up an operator or another
+// tenant. That is safe because users cannot run the commands that change those targets.
 func lane(a *entropy.Action) string {
 	switch kind, _ := entropy.SplitEntity(a.Target); kind {
 	case entropy.KindJob, entropy.KindArray, entropy.KindWorker:

@@ -53,7 +53,7 @@ type world struct {
 // disk holds the data that survives a crash: the state and the events of every action.
 type disk struct {
 	state  map[entropy.ActionID]*entropy.Action
-	older  map[entropy.ActionID]*entropy.Action // earlier states, used by a mutant
+	older  map[entropy.ActionID]*entropy.Action // earlier states, used to inject the staleState bug
 	log    map[entropy.ActionID][]entropy.Event
 	order  []entropy.ActionID
 	keys   map[string]entropy.ActionID

@@ -29,8 +29,8 @@ type Clock struct {
 
 // state is an immutable snapshot of a Clock. observe returns a new one.
 type state struct {
-	base  time.Time     // the steady time at since
-	since time.Duration // a monotonic clock reading
+	base  time.Time     // the time of day at the monotonic reading below
+	since time.Duration // monotonic time since Clock.began
 
 	unsettled bool
 	step      time.Duration // size of the wall clock's step; at startup, its offset from the newest journaled event
@@ -47,7 +47,8 @@ func New(wall, newest time.Time) *Clock {
 	return c
 }
 
-// Now returns the steady time, in UTC, without a monotonic reading.
+// Now returns the time of day, ignoring any step of the wall clock that is not trusted yet. The result is in UTC and
+// has no monotonic reading.
 func (c *Clock) Now() time.Time { return c.state.Load().at(time.Since(c.began)) }
 
 // Settled reports whether the time can be trusted, so that schedules, start times and deadlines may fire.
@@ -66,8 +67,8 @@ func (c *Clock) Alarm() string {
 	return "the wall clock " + how + ": no schedule, not_before or deadline acts until it has been stable for " + Settle.String()
 }
 
-// Observe compares the clock with the wall clock. Call it a few times per second. It reports whether the steady
-// time jumped or became settled, in which case timers for a time of day must be recomputed.
+// Observe compares the clock with the wall clock. Call it a few times per second. It reports whether the time that Now
+// returns has jumped or has become trusted, in which case timers for a time of day must be recomputed.
 func (c *Clock) Observe(wall time.Time) bool {
 	old := c.state.Load()
 	next := old.observe(wall, time.Since(c.began))

@@ -45,8 +45,9 @@ type Other struct {
 	Unset   time.Duration // time since the clock was last set
 }
 
-// Confirmed reports whether other machines confirm this machine's wall clock. jumped is the time since it
-// jumped. At least two machines must agree, and they must be a majority of those that responded.
+// Confirmed reports whether other machines confirm this machine's wall clock. The jumped argument is how long ago this
+// machine's clock jumped; a clock that was set since then cannot confirm it. At least two machines must agree, and they
+// must be a majority of those that responded.
 func Confirmed(others []Other, jumped time.Duration) bool {
 	agree := make(map[string]bool)
 	for _, o := range others {

@@ -38,7 +38,7 @@ func TestWatch(t *testing.T) {
 	for i, look := range []struct{ wall, other, want time.Duration }{
 		{0, time.Hour, 0},
 		{10 * time.Minute, 70 * time.Minute, 10 * time.Minute},
-		{20*time.Minute + 30*time.Second, 80 * time.Minute, 20 * time.Minute}, // by small steps
+		{20*time.Minute + 30*time.Second, 80 * time.Minute, 20 * time.Minute}, // a drift of 30 s is not a step
 		{31 * time.Minute, 90 * time.Minute, 30 * time.Minute},
 		{24 * time.Hour, 100 * time.Minute, 0},
 		{24*time.Hour + time.Minute, 101 * time.Minute, time.Minute},

@@ -48,9 +48,10 @@ const (
 	maxSleep = 30 * time.Second
 	// submitTimeout is the timeout for submitting one firing.
 	submitTimeout = 30 * time.Second
-	// recheck is how often a missed firing checks whether the job before it has ended.
+	// recheck is the polling interval while a catch-up firing waits for the schedule's previous job to end.
 	recheck = time.Second
-	// rewindThreshold is how far the clock may fall behind a schedule's Mark before the Mark is rewound.
+	// rewindThreshold is how far the clock may fall behind a schedule's Mark, the time up to which its firings have
+	// been handled. Beyond that the Mark is moved back, so that a clock correction does not stall the schedule.
 	rewindThreshold = time.Hour
 )
 
@@ -62,8 +63,8 @@ type Actor struct {
 	working bool // a round is in progress
 	timer   *time.Timer
 	paused  bool // set after a failure: no round starts until the timer fires
-	// outage is when the last period without firings ended: downtime, a failure or an
-	// unsettled clock. Nominal times up to it were missed.
+	// outage is when the actor last became able to fire again, after downtime, a failure or an untrusted clock. Firings
+	// that were due up to this time count as missed.
 	outage time.Time
 }
 
@@ -71,7 +72,7 @@ type Actor struct {
 type entry struct {
 	*entropy.Schedule
 	table *entropy.Timetable // nil if the schedule's time zone is unknown on this host
-	next  time.Time          // the first nominal time after the mark, or the next recheck; zero if there is none
+	next  time.Time          // when the schedule is next due, or must be checked again; zero if never
 }
 
 // New returns an Actor, which loads the schedules from the journal when it starts.
@@ -232,7 +233,7 @@ func (a *Actor) stopTimer() {
 	}
 }
 
-// arm sets the timer to the next nominal time.
+// arm sets the timer for the next schedule that is due.
 func (a *Actor) arm(c *es.Context) {
 	switch {
 	case a.working:
@@ -253,7 +254,7 @@ func (a *Actor) arm(c *es.Context) {
 	if next.IsZero() {
 		return
 	}
-	wait := maxSleep // while the clock is unsettled, wait for Look
+	wait := maxSleep // the clock is not trusted; a Look message arrives when it is
 	if a.cfg.Settled() {
 		wait = min(max(next.Sub(a.cfg.Now()), time.Millisecond), maxSleep)
 	}

@@ -20,13 +20,13 @@ type round struct{ steps []*step }
 type step struct {
 	schedule   *entropy.Schedule
 	missed     entropy.Missed // firings to skip, unless the first already has a job
-	nominal    time.Time      // the firing to submit if none was missed
+	nominal    time.Time      // scheduled time of the firing to submit if none was missed
 	catchingUp bool           // a catch-up firing, which waits for an unfinished job instead of being skipped
 
 	// The step has one of the following outcomes.
 	rewind bool
 	wait   bool      // wait for an unfinished job
-	fired  time.Time // the nominal time for which job was submitted
+	fired  time.Time // scheduled time of the firing that was submitted
 	job    entropy.JobID
 	skip   entropy.Missed // the skipped firings
 	why    string
@@ -60,7 +60,8 @@ func (a *Actor) begin(c *es.Context) {
 	})
 }
 
-// step returns the schedule's next step, or nil if it is not due. Nominal times up to outage were missed.
+// step returns the schedule's next step, or nil if it is not due. Firings that were due up to the outage argument count
+// as missed.
 func (e *entry) step(now, outage time.Time) *step {
 	switch {
 	case e.next.IsZero():
@@ -73,8 +74,8 @@ func (e *entry) step(now, outage time.Time) *step {
 	s := &step{schedule: e.Schedule}
 	if e.Overlap == entropy.OverlapSkip && cmp.Or(e.CatchUp, entropy.CatchUpNone) != entropy.CatchUpNone &&
 		!outage.After(now) && !e.table.Next(e.Mark).After(outage) {
-		// Run the firings that were missed during the outage one at a time. Ignore later firings until then, so that
-		// the backlog cannot grow; they are skipped afterwards as overlaps.
+		// Run the firings that were missed during the outage one at a time. Ignore later firings until that is done, so
+		// that the backlog cannot grow; they are skipped afterwards as overlaps.
 		s.catchingUp, now = true, outage
 	}
 	var fire []time.Time
@@ -139,7 +140,7 @@ func overlap(ctx context.Context, cfg *Config, s *entropy.Schedule) (entropy.Job
 	if s.Overlap != entropy.OverlapSkip {
 		return "", nil
 	}
-	if s.LastJob != "" { // the likely one, and the cheapest to find
+	if s.LastJob != "" { // check the last job first: it is the likeliest to be unfinished, and cheap to find
 		if there, ended, err := cfg.Jobs.Stands(ctx, s, s.LastJob); err != nil || there && !ended {
 			return s.LastJob, err
 		}

@@ -13,8 +13,8 @@ import (
 // If a conductor also has a method like [time.AfterFunc], it runs the actors' timers. The system then has no
 // goroutines between messages, and need not be closed.
 type Conductor interface {
-	// Enter is called by the running goroutine before it blocks or starts another goroutine. The unblocked or
-	// new goroutine then calls wait, which returns when it may run. It is possible that wait is never called.
+	// Enter is called by the running goroutine before it blocks or starts another goroutine. The unblocked or new
+	// goroutine then calls wait, which returns when it may run. The conductor must allow for wait never being called.
 	Enter() (wait func())
 	// Deliver is called just before an actor handles a message. It may let other goroutines run first.
 	Deliver(actor string, msg any)
@@ -49,7 +49,7 @@ func unwrap(msg any) any {
 	}
 }
 
-// conducted is a dispatcher that starts each turn when the conductor allows it.
+// conducted is a dispatcher that lets an actor process its mailbox only when the conductor allows it.
 type conducted struct{ Conductor }
 
 var _ actor.Dispatcher = conducted{}
@@ -63,6 +63,6 @@ func (c conducted) Schedule(turn func()) {
 	}()
 }
 
-// Throughput is how many messages a turn handles before it lets others run;
-// under a conductor [Conductor.Deliver] decides that.
+// Throughput returns how many messages an actor handles before it yields. It is effectively unlimited, because
+// [Conductor.Deliver] decides when to yield.
 func (conducted) Throughput() int { return 1 << 30 }

@@ -6,9 +6,9 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// pool runs actor turns in FIFO order on as few goroutines as possible, because a goroutine that runs many
-// turns in a row keeps its stack in the CPU cache. A turn may block without delaying the others: another
-// goroutine is woken whenever the queue is not empty.
+// pool is a dispatcher that runs turns in FIFO order. In a turn, one actor handles the messages in its mailbox. The
+// pool uses as few goroutines as possible, because a goroutine that runs many turns in a row keeps its stack in the CPU
+// cache. A turn may block without delaying the others: another goroutine is woken whenever the queue is not empty.
 type pool struct {
 	mu     sync.Mutex
 	turns  []func()
@@ -46,7 +46,7 @@ func (p *pool) Schedule(turn func()) {
 	p.wake()
 }
 
-// Throughput is how many messages a turn handles before it lets others run.
+// Throughput returns how many messages an actor handles before it yields to other goroutines.
 func (p *pool) Throughput() int { return 300 }
 
 // wake wakes or starts a goroutine to run the queued turns. The caller holds the lock.
@@ -71,7 +71,8 @@ func (p *pool) work() {
 	}
 }
 
-// drain runs turns until none is left. It reports whether it has listed the goroutine as idle.
+// drain runs queued turns until none is left. It then adds the signal channel to p.idle and returns true, or returns
+// false if the goroutine should exit.
 func (p *pool) drain(signal chan struct{}) bool {
 	p.mu.Lock()
 	p.waking = false

@@ -92,7 +92,8 @@ func (a meeter) Receive(c *es.Context) {
 	}
 }
 
-// Synctest fails the test when all goroutines are blocked.
+// A blocked actor must not keep other actors from running. If it does, all goroutines block and synctest fails the
+// test.
 func TestNoTurnWaitsForABlockedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sys := es.New(es.Config{})

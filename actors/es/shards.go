@@ -42,8 +42,9 @@ type shard struct {
 	entities map[string]*resident
 }
 
-// resident is one activation of an entity. It is compared by pointer, so that a notification from an earlier
-// activation cannot stop a later one. The shard's lock guards all fields but id.
+// resident is one activation of an entity, which lasts from the start of its actor until its eviction. It is compared
+// by pointer, so that a notification from an earlier activation cannot stop a later one. The shard's lock guards all
+// fields but id.
 type resident struct {
 	id       string
 	ref      Ref

@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// shell adapts an Actor to protoactor. It outlives the actor's crashes, and so does its stash.
+// shell adapts an Actor to protoactor. The same shell is reused after the actor crashes, so messages that were stashed
+// during a pause are not lost.
 type shell struct {
 	sys      *System
 	name     string

@@ -38,7 +38,7 @@ type System struct {
 	afterFunc  func(time.Duration, func()) *time.Timer
 }
 
-// Restarts of one actor allowed within restartWindow before it is stopped.
+// An actor that crashes is restarted at most maxRestarts times within restartWindow, and is then stopped.
 const (
 	maxRestarts   = 10
 	restartWindow = 10 * time.Second
@@ -67,7 +67,8 @@ func New(cfg Config) *System {
 	s.afterFunc = time.AfterFunc
 	if c, ok := cfg.Conductor.(timekeeper); ok {
 		s.afterFunc = c.AfterFunc
-		// protoactor's own subscriber keeps a goroutine for a second after each dead letter.
+		// Drop protoactor's default subscriber, which keeps a goroutine alive for a second after each undeliverable
+		// message.
 		s.actors.EventStream = eventstream.NewEventStream()
 	}
 	s.opts = append(s.opts, actor.WithDispatcher(s.dispatcher), actor.WithMailbox(actor.UnboundedLockfree()))

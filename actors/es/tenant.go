@@ -1,6 +1,6 @@
 package es
 
-// numbered is a message with its sequence number within one activation of an entity.
+// numbered wraps a message with a sequence number, which starts at 1 whenever the entity is brought into memory.
 type numbered struct {
 	n   uint64
 	msg any

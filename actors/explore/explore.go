@@ -15,7 +15,7 @@ type Config struct {
 	After       bool      // the job waits for the success of another
 	Assignments int       // maximum number of assignments, up to 4; 0 means 2
 	Outcomes    []Outcome // how executions end; empty means success and failure
-	Depth       int       // maximum commands on a path, excluding environment steps; 0 means 64
+	Depth       int       // maximum number of job commands on a path; 0 means 64
 	MaxStates   int       // the search stops early at this many states; 0 means 2,000,000
 	Mutant      Mutant
 }
@@ -91,8 +91,9 @@ func Run(cfg Config) Result {
 	return x.res
 }
 
-// level expands all states at one depth, including those reached from them without a command. It returns the states at
-// the next depth, or none if last is set.
+// level explores all states at one depth. Only job commands increase the depth, so that includes the states that other
+// steps lead to, such as a worker's restart. It returns the states at the next depth, or none if the last argument is
+// true.
 func (x *search) level(frontier []*state, ids []int32, last bool) (next []*state, nextIDs []int32) {
 	for f := 0; f < len(frontier); f++ {
 		s := frontier[f]

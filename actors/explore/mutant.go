@@ -62,8 +62,8 @@ func (m Mutant) mutate(j *entropy.Job, cmd entropy.JobCommand) (*entropy.Job, en
 	return j, cmd
 }
 
-// unmutate returns the job to apply the decided events to. That is the mutated job if its state differs, since the
-// original would reject them, and otherwise the original, which has the true spec.
+// unmutate returns the job to which the decided events are applied. If the mutation changed the job's state, that is
+// the mutated job, because the original would reject the events. Otherwise it is the original, whose spec is unaltered.
 func (m Mutant) unmutate(j, mutated *entropy.Job) *entropy.Job {
 	if mutated.State == j.State {
 		return j

@@ -131,7 +131,8 @@ func (h *shadow) count(e *entropy.JobEvent, i int8) {
 	}
 }
 
-// agrees checks the job's state against the shadow.
+// agrees compares the job with the shadow, the independent model built from its events. It returns the violated
+// invariant, or nil.
 func (s *state) agrees() *broken {
 	j, h := s.job, &s.shadow
 	if j.Failures != ones(h.failures) || j.Losses != ones(h.losses) {

@@ -18,8 +18,8 @@ type state struct {
 	up   *entropy.Job // the job that it waits for, or nil
 	n    int          // assignments made
 	a    [maxAssignments]assignment
-	inc  [workers]uint8 // incarnation of the newest agent, registered or on its way
-	reg  [workers]uint8 // incarnation that the control plane knows
+	inc  [workers]uint8 // number of times that each worker's agent has started
+	reg  [workers]uint8 // the value of inc at the last registration that the control plane received
 	boot [workers]bool  // the newest agent started after a reboot
 	held bool           // the job has been held; only one hold is explored
 

@@ -28,7 +28,7 @@ type walker struct {
 	out []successor
 }
 
-// add records a successor and checks it against the shadow.
+// add records the state that a step leads to, and checks its invariants unless b already holds a violation.
 func (w *walker) add(step string, n *state, moved, command bool, b *broken) {
 	if b == nil {
 		b = n.agrees()
@@ -122,8 +122,9 @@ func (w *walker) assign(v uint8) {
 	})
 }
 
-// ack delivers an ACK, with and without losing the reply. On a reply, the worker starts the attempt, at most once.
-// A restarted agent does not know its predecessor's assignments.
+// ack explores the delivery of assignment i's ACK twice: once with the reply arriving, and once with it lost. When the
+// reply arrives, the worker starts the attempt, at most once. A restarted agent sends no ACK, because it does not know
+// its predecessor's assignments.
 func (w *walker) ack(i int) {
 	s, a := w.s, &w.s.a[i]
 	if s.inc[a.worker] != a.inc {
@@ -188,7 +189,8 @@ func (w *walker) finish(i int) {
 	}
 }
 
-// complete delivers a completion, whether or not its entry is still in the spool.
+// complete delivers the result of assignment i. It does so even if the worker has already deleted the result from its
+// spool, as a delayed duplicate would.
 func (w *walker) complete(i int) {
 	a := &w.s.a[i]
 	if a.outcome == nothing {

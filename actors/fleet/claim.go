@@ -26,7 +26,7 @@ type claimed struct {
 	incarnation uint64
 	reply       es.Reply // set only for a replayed claim; other callers are in openClaim.waiters
 	assignments []entropy.Assignment
-	ahead       []entropy.Assignment // these expire, so a replay omits them
+	ahead       []entropy.Assignment // prefetched jobs; they expire, so a repeated claim does not get them
 	err         error
 }
 
@@ -41,7 +41,7 @@ func (s *Session) onClaim(c *es.Context, m *Claim) {
 		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: want is %d (must be 1 to %d) and claim_seq is %d (must be at least 1)",
 			m.Want, entropy.MaxBatch, m.ClaimSeq))
 	case !s.met:
-		// A worker must report its inventory, by registering, before it can claim.
+		// After a restart, the worker must report the assignments that it holds before it can get more.
 		reply.Send(nil, entropy.Errorf(entropy.CodeStale, "the control plane has restarted and does not know which assignments %s holds", s.id).
 			WithHint("register again"))
 	case s.claim != nil && m.ClaimSeq < s.claim.seq:
@@ -89,7 +89,7 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 		jobs, ahead, err := s.askScheduler(worker, r)
 		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, ahead: ahead, assignments: make([]entropy.Assignment, 0, len(jobs))}
 		for _, j := range jobs {
-			if j.Spec.Nodes == nil { // this saves a copy
+			if j.Spec.Nodes == nil { // fast path for a single-node job, which avoids a temporary slice
 				out.assignments = append(out.assignments, j.AssignmentOf(j.Lease.AssignmentID))
 			} else {
 				out.assignments = append(out.assignments, j.AssignmentsOf(worker.ID, r.ClaimSeq)...)
@@ -99,7 +99,7 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 	})
 }
 
-// askScheduler forwards a claim to the scheduler. It runs outside the actor's turn.
+// askScheduler forwards a claim to the scheduler. It runs on another goroutine than Receive.
 func (s *Session) askScheduler(w *entropy.Worker, r entropy.ClaimRequest) (jobs []*entropy.Job, ahead []entropy.Assignment, err error) {
 	if c, ok := s.cfg.Claims.(claimsAhead); ok {
 		return c.ClaimAhead(context.Background(), w, r)
@@ -108,8 +108,8 @@ func (s *Session) askScheduler(w *entropy.Worker, r entropy.ClaimRequest) (jobs 
 	return jobs, nil, err
 }
 
-// replay answers a repeated claim with the set it was first answered with, each
-// assignment marked live or revoked. It runs outside the actor's turn.
+// replay answers a repeated claim with the assignments of the first answer, and marks those that have ended since as
+// revoked. It runs on another goroutine than Receive.
 func (s *Session) replay(m *Claim, items []entropy.Held, reply es.Reply) *claimed {
 	out := &claimed{seq: m.ClaimSeq, incarnation: m.Incarnation, reply: reply}
 	for _, h := range items {

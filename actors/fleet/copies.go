@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// copyShownFor is how long, in listening time, a host with a copy of a worker's key is reported after it
-	// was last refused.
+	// copyShownFor is how long a host that uses a copy of a worker's key is still reported after it was last refused.
+	// Downtime of the control plane does not count.
 	copyShownFor = 15 * time.Minute
 	// maxCopies limits the number of such hosts remembered per worker.
 	maxCopies = 32
@@ -18,14 +18,14 @@ const (
 // refusedHost is a host that presented a worker's key and was not admitted.
 type refusedHost struct {
 	entropy.WorkerHost
-	first, last time.Duration // listening times of its first and last refusal
+	first, last time.Duration // its first and last refusal, by the Listening clock
 }
 
 // admit decides whether a host that registers with the worker's key may take the worker's name. It remembers the hosts
 // that it refuses.
 func (s *Session) admit(m *Register) error {
 	if m.KeyHash != s.worker.KeyHash || slices.Contains(s.worker.PastNonces, m.Nonce) || m.Local && !s.met {
-		return nil // Worker.Register handles the first two cases
+		return nil // Worker.Register checks another key or a reused nonce; a local worker is no copy
 	}
 	now, host := s.cfg.Listening(), m.Host()
 	err := s.worker.Admit(host, entropy.WorkerPresence{Met: s.met, Contested: s.cfg.Registry.contested(s.id, host),
@@ -49,7 +49,8 @@ func (r *Registry) refuse(id entropy.WorkerID, h entropy.WorkerHost, listening t
 	return true
 }
 
-// contested reports whether the worker has been heard from since host h, which has its key, was first refused.
+// contested reports whether the worker has been heard from since host h first tried to register with the worker's key
+// and was refused. If so, h is a second machine, and not the worker after a reboot.
 func (r *Registry) contested(id entropy.WorkerID, h entropy.WorkerHost) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

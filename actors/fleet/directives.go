@@ -12,14 +12,15 @@ import (
 // stopAssignment asks a session to tell its worker to stop an assignment.
 type stopAssignment struct{ entropy.StopDirective }
 
-// recallGrants asks a session to have its worker return the grants that it has not started.
+// recallGrants asks a session to make its worker give back the jobs that it has queued locally but not started; see
+// [entropy.Grant].
 type recallGrants struct{}
 
 // directives holds the current instructions for a worker and the long polls that wait for them to change.
 type directives struct {
 	version uint64
 	stops   map[entropy.AssignmentID]*stop
-	saves   map[entropy.AssignmentID]string // see entropy.SaveDirective
+	saves   map[entropy.AssignmentID]string // requests to save a checkpoint, each with the ID of its evacuation
 	drain   bool
 	recall  uint64
 	polls   []waiting
@@ -33,8 +34,8 @@ type stop struct {
 	missed int // consecutive heartbeats that did not list the assignment
 }
 
-// forgottenAfter is the number of heartbeats that must omit an assignment before its stop directive is dropped.
-// One is not enough, because it may have been in flight when the directive was added.
+// forgottenAfter is the number of heartbeats that must omit an assignment before its stop directive is dropped. One is
+// not enough, because that heartbeat may have been in flight when the directive was added.
 const forgottenAfter = 2
 
 // pollOver ends a long poll that has timed out.
@@ -119,7 +120,8 @@ func (d *directives) over(m pollOver) {
 	d.polls = slices.DeleteFunc(d.polls, func(p waiting) bool { return p.reply == m.reply || !p.reply.Waiting() })
 }
 
-// onRecall recalls the grants of all claims so far, including one whose answer is on its way.
+// onRecall tells the worker to give back the jobs that it has queued locally but not started. That covers all its
+// claims (requests for jobs) so far, including one whose answer is still in transit.
 func (s *Session) onRecall() {
 	if s.claim != nil && s.claim.seq > s.directives.recall {
 		s.directives.recall = s.claim.seq

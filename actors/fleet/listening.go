@@ -27,8 +27,8 @@ func (l *Listening) PauseWhile(paused func() bool) {
 	}
 }
 
-// NewListening returns a clock that resumes at sum. Tick must be called at least once every gap. A longer
-// interval between two calls advances the clock by at most tick.
+// NewListening returns a clock whose initial reading is sum. If two calls to Tick are further apart than the gap
+// argument, the process is assumed to have been suspended, and the clock advances by at most the tick argument.
 func NewListening(sum, tick, gap time.Duration, now time.Time) *Listening {
 	return &Listening{tick: tick, gap: gap, sum: sum, last: now}
 }
@@ -40,7 +40,7 @@ func (l *Listening) Tick(now time.Time) {
 	l.begun.Store(true)
 	d := now.Sub(l.last)
 	if d < 0 {
-		return // a later tick came first
+		return // a concurrent call has already recorded a later time
 	}
 	if d > l.gap {
 		d = min(d, l.tick)
@@ -51,8 +51,8 @@ func (l *Listening) Tick(now time.Time) {
 	l.last = now
 }
 
-// Now ticks and returns the listening time, so the result is exact however rare other ticks are. The clock does
-// not advance before the first Tick, because a recovering control plane receives no heartbeats.
+// Now advances the clock and returns its reading, so the result does not depend on how recently Tick was called. The
+// clock does not advance before the first Tick, because a recovering control plane receives no heartbeats.
 func (l *Listening) Now() time.Duration {
 	if l.begun.Load() {
 		l.Tick(time.Now())
@@ -60,7 +60,7 @@ func (l *Listening) Now() time.Duration {
 	return l.Elapsed()
 }
 
-// Elapsed returns the listening time, as of the last tick.
+// Elapsed returns the clock's reading as of the last Tick, without advancing it.
 func (l *Listening) Elapsed() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,11 +20,11 @@ type appended struct {
 	fresh  bool // a new agent process has registered
 }
 
-// mutate carries out one change at a time, outside the actor's turn, so that
-// heartbeats are answered while the journal writes.
+// mutate changes the worker's recorded state. Changes run one at a time on another goroutine, so that heartbeats are
+// answered while the journal writes.
 func (s *Session) mutate(c *es.Context, w waiting) {
 	if s.busy {
-		if _, ok := w.msg.(mark); !ok { // a mark can be dropped, because its cause will be detected again
+		if _, ok := w.msg.(mark); !ok { // drop a change that the session initiated: it will detect the cause again
 			s.queued = append(s.queued, w)
 		}
 		return
@@ -93,8 +93,8 @@ func (s *Session) onAppended(c *es.Context, m *appended) {
 	}
 }
 
-// append writes worker events to the journal and returns the resulting state. Without events it returns nil,
-// but still records op. It runs outside the actor's turn and must not touch the session's mutable state.
+// append writes worker events to the journal and returns the resulting state. Without events it returns nil, but still
+// records op. It runs on another goroutine than Receive, and must not touch the session's mutable state.
 func (s *Session) append(w *entropy.Worker, events []entropy.WorkerEvent, op *entropy.OperationRecord) (*entropy.Worker, error) {
 	if len(events) == 0 {
 		return nil, s.recordNoOp(w, op)
@@ -133,7 +133,7 @@ type circumstances struct {
 	refusal  error // another host has the name and may be alive
 	outage   bool  // first contact since the control plane started, so its downtime may explain any lost jobs
 	moved    bool  // the host does not resemble the previous one, even allowing for a reboot
-	unproven bool  // the agent has a different boot or directory, so the previous one may still be running jobs
+	unproven bool  // the boot ID or data directory differs, so the previous agent may still be running jobs
 }
 
 func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, reply es.Reply) *appended {
@@ -147,7 +147,7 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 	}
 	at.unproven = !m.Host().Same(w.Host()) && (!m.Local || !at.outage)
 	at.moved = at.unproven && !m.Host().Resembles(w.Host())
-	at.unproven = at.unproven || len(w.Displaced) > 0 && !m.Local // a host with a copied key may register a second time
+	at.unproven = at.unproven || len(w.Displaced) > 0 && !m.Local // a clone that took over the name may register again
 	events, rebooted, err := decide(*r, at.now)
 	if err != nil {
 		return fail(err)
@@ -184,7 +184,8 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 			if err != nil {
 				return nil, err
 			}
-			// Here, VerdictStop means superseded. A stop for another reason follows the first heartbeat as a directive.
+			// In a registration reply, VerdictStop means that the attempt is superseded. A stop for another reason,
+			// such as a cancel, is sent after the first heartbeat instead.
 			if verdict != entropy.VerdictStop || stop == "" {
 				v = verdict
 			}

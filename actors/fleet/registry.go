@@ -26,8 +26,8 @@ type Registry struct {
 type workerEntry struct {
 	worker   *entropy.Worker // shared; must not be modified
 	session  es.Ref
-	heard    time.Duration // listening time of the last heartbeat; negative if none since startup
-	before   time.Duration // listening time of the last heartbeat before startup
+	heard    time.Duration // the last heartbeat, by the Listening clock; negative if none since startup
+	before   time.Duration // the last heartbeat before startup, by the same clock
 	beat     *time.Time
 	seq      uint64
 	running  int
@@ -38,7 +38,7 @@ type workerEntry struct {
 	reported map[entropy.AssignmentID]entropy.Held // assignments for which the last heartbeat had details; may be nil
 	dead     bool                                  // gossip considers the worker dead; see Witness
 
-	evacuation *entropy.Evacuation // from the last heartbeat, as are the warnings
+	evacuation *entropy.Evacuation // from the last heartbeat, like the warnings below
 	warnings   []string
 }
 
@@ -156,8 +156,9 @@ func (r *Registry) markHeard(id entropy.WorkerID, heard time.Duration) {
 	r.entry(id).heard = heard
 }
 
-// Silence returns the listening time since a worker was last heard from. It returns 0 if the worker has been
-// heard from since startup and its next heartbeat is not overdue.
+// Silence returns how long ago a worker was last heard from, not counting the control plane's downtime. The listening
+// argument is the current reading of the [Listening] clock. The result is 0 if the worker has been heard from since
+// startup and its next heartbeat is not overdue.
 func (r *Registry) Silence(id entropy.WorkerID, listening time.Duration) time.Duration {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -179,7 +180,7 @@ func (r *Registry) Remember(id entropy.WorkerID, heard time.Duration) {
 	r.entry(id).before = heard
 }
 
-// Heard returns the listening time of each worker's last heartbeat, even if that was before startup.
+// Heard returns the reading of the [Listening] clock at each worker's last heartbeat, even if that was before startup.
 func (r *Registry) Heard() map[entropy.WorkerID]time.Duration {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -234,7 +235,7 @@ func (r *Registry) Stop(w entropy.WorkerID, d entropy.StopDirective) {
 	r.session(w).Tell(stopAssignment{d})
 }
 
-// Recall asks a worker to return the grants that it has not started.
+// Recall asks a worker to give back the jobs that it has queued locally but not started; see [entropy.Grant].
 func (r *Registry) Recall(w entropy.WorkerID) { r.session(w).Tell(recallGrants{}) }
 
 func (r *Registry) session(w entropy.WorkerID) es.Ref {

@@ -7,7 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Save asks a worker to send an assignment its checkpoint signal. Repeating it is harmless.
+// Save asks a worker to signal a running job to save a checkpoint. Repeating the request is harmless.
 func (r *Registry) Save(w entropy.WorkerID, d entropy.SaveDirective) { r.session(w).Tell(d) }
 
 func (d *directives) addSave(s entropy.SaveDirective) {

@@ -16,8 +16,8 @@ type Journal interface {
 	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
 }
 
-// Jobs gives a session access to the jobs. Only the methods that return a value block; they are called outside
-// the actor's turn.
+// Jobs gives a session access to the jobs. Only the methods that return a value block; the session calls those on
+// another goroutine.
 type Jobs interface {
 	// Renew renews the lease of an assignment that a heartbeat listed. If there is a problem with it, the job
 	// sends a [Verdict] to replyTo.
@@ -26,8 +26,8 @@ type Jobs interface {
 	Reattach(ctx context.Context, h entropy.Held, w *entropy.Worker) (entropy.Verdict, entropy.Reason, error)
 	// EndLease ends an assignment that its worker no longer has.
 	EndLease(ctx context.Context, id entropy.JobID, end entropy.EndLease) error
-	// Leased returns the assignments that a worker holds according to the journal, and those that were lost
-	// while it was silent and still await its report.
+	// Leased returns the assignments that a worker holds according to the journal. It includes those that were declared
+	// lost while the worker was silent, if their jobs are still waiting for the worker to return.
 	Leased(ctx context.Context, w entropy.WorkerID) ([]entropy.Held, error)
 	// Live returns the job if the assignment is its live lease, else nil.
 	Live(ctx context.Context, h entropy.Held) (*entropy.Job, error)
@@ -35,8 +35,8 @@ type Jobs interface {
 	LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error)
 }
 
-// Claims is a session's interface to the scheduler. Claim blocks and is called outside the actor's turn;
-// Withdraw does not block.
+// Claims is a session's interface to the scheduler. Claim requests jobs for a worker. It blocks, so the session calls
+// it on another goroutine. Withdraw ends the worker's pending request, and does not block.
 type Claims interface {
 	Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, error)
 	Withdraw(w entropy.WorkerID)
@@ -118,12 +118,12 @@ type Session struct {
 	queued []waiting // changes waiting for that append
 
 	beatSeq uint64
-	heard   time.Duration // listening time of the last sign of life
-	checked time.Duration // listening time of the last call that may have renewed a lease
+	heard   time.Duration // the last sign of life, by the Listening clock
+	checked time.Duration // the last call that may have renewed a lease, by the same clock
 	met     bool          // the worker has been heard from since the control plane started
 	silence *time.Timer   // sends checkSilence
 
-	conditionAt time.Duration // listening time of the last change of Worker.Unfit
+	conditionAt time.Duration // when Worker.Unfit last changed, by the Listening clock
 
 	claim *openClaim
 
@@ -136,8 +136,8 @@ type waiting struct {
 	reply es.Reply
 }
 
-// NewSession returns the actor of a worker. w is its state from the journal, or a zero state with only the ID.
-// heard is the listening time of its last sign of life.
+// NewSession returns the actor of a worker. w is its state from the journal, or a zero state with only the ID. The
+// heard argument is the reading of the [Listening] clock at the worker's last sign of life.
 func NewSession(cfg *Config, w *entropy.Worker, heard time.Duration) *Session {
 	return &Session{cfg: cfg, id: w.ID, worker: w, heard: heard, directives: newDirectives(cfg.Now)}
 }
@@ -167,7 +167,7 @@ func (s *Session) Receive(c *es.Context) {
 		s.onClaim(c, m)
 	case *Check:
 		err := s.check(m.Incarnation)
-		if err == nil { // an ACK renews a lease, so the time saved for a restart must advance too
+		if err == nil { // an ACK renews a lease, so it must count in the heartbeat times saved for a restart
 			s.checked = s.cfg.Listening()
 			s.cfg.Registry.markHeard(s.id, s.checked)
 		}
@@ -230,7 +230,8 @@ func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.Heartbea
 // minDiskFree is the free space below which a worker takes no jobs by default.
 const minDiskFree = 16 << 20
 
-// conditionOf returns why a worker is unfit, or "". A worker before 0.4.0 shows a full disk only in its load.
+// conditionOf returns why a worker cannot take jobs, or "". Workers older than 0.4.0 do not report a full disk in
+// h.Unfit, so their free space is checked too.
 func conditionOf(h *entropy.Heartbeat) string {
 	if h.Unfit == "" && h.Load != nil && h.Load.DiskFree < minDiskFree {
 		return fmt.Sprintf("its disk is full: less than %d bytes are free in its data directory", minDiskFree)
@@ -249,8 +250,7 @@ func (s *Session) noteCondition(c *es.Context, unfit string) {
 	}
 }
 
-// maxMissed is how many heartbeats may be missed between two that arrive: those of 12 days,
-// at one a second.
+// maxMissed is the largest accepted jump in heartbeat sequence numbers. At one heartbeat a second, it is 12 days.
 const maxMissed = 1 << 20
 
 // plausibleSeq reports whether seq is a plausible heartbeat number. One that is far ahead would make all later
@@ -271,8 +271,8 @@ func (s *Session) onVerdict(m *Verdict) {
 	}
 }
 
-// watchSilence schedules checkSilence for every half interval after a heartbeat is due. Each heartbeat resets
-// the timer, so it never fires for a healthy worker.
+// watchSilence schedules checkSilence for half an interval after the next heartbeat is due, or half an interval from
+// now if it is already overdue. Each heartbeat resets the timer, so it never fires for a healthy worker.
 func (s *Session) watchSilence(c *es.Context) {
 	if s.silence != nil {
 		s.silence.Stop()

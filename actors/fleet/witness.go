@@ -75,8 +75,8 @@ func (s *Session) hasOpenRequest() bool {
 }
 
 // recordMark records the state change m. If gossip detected the worker's loss, it also ends the leases of jobs that
-// tolerate concurrent attempts. A lease that cannot be ended now expires later. It runs outside the actor's
-// turn.
+// tolerate concurrent attempts. A lease that cannot be ended now expires later. It runs on another goroutine than
+// Receive.
 func (s *Session) recordMark(w *entropy.Worker, m mark, now time.Time) *appended {
 	next, err := s.append(w, w.Mark(m.event, m.reason, entropy.Operation{}, now), nil)
 	if err != nil || m.reason != lostEarly {

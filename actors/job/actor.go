@@ -29,8 +29,8 @@ type Fleet interface {
 	Needed(j *entropy.Job) []entropy.WorkerID
 	// Stop asks a worker to end an assignment.
 	Stop(w entropy.WorkerID, d entropy.StopDirective)
-	// Silence returns the listening time since a worker was last heard from, or 0 if its heartbeat is not
-	// overdue.
+	// Silence returns how long ago a worker was last heard from, not counting the control plane's downtime, or 0 if its
+	// heartbeat is not overdue. The listening argument is the current value of Config.Listening.
 	Silence(w entropy.WorkerID, listening time.Duration) time.Duration
 }
 
@@ -49,7 +49,7 @@ type Config struct {
 	Retries   Retries
 	Now       func() time.Time
 	Settled   func() bool          // reports whether Now can be trusted for start times and deadlines (H-12)
-	Listening func() time.Duration // see fleet.Listening
+	Listening func() time.Duration // the clock that measures leases; it stops while the control plane is down
 	TTL       time.Duration        // TTL of a reattached lease
 	Policy    func() *entropy.Policy
 	Backlog   func() bool // reports whether the queue is so long that a new job will not be assigned soon
@@ -58,7 +58,8 @@ type Config struct {
 	// Events reads a job's events whose versions are in the range [first, last].
 	Events func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 
-	// NumberJump is the last job number that a restore or promotion has skipped, or 0.
+	// NumberJump is the highest job number that was skipped after a restore or promotion, or 0. Numbers are skipped
+	// because lost events may have used them.
 	NumberJump uint64
 
 	// Outage returns the workers that went down recently.
@@ -67,7 +68,8 @@ type Config struct {
 	// MinTTL returns the shortest lease that a job may be granted now.
 	MinTTL func(*entropy.JobSpec) time.Duration
 
-	// Extended returns the listening time at which a member's extended lease counts as renewed, or 0.
+	// Extended returns the value of Listening at which a lease counts as renewed, if the lease was extended to outlast
+	// a restart. Otherwise it returns 0. Only members of multi-node jobs get extensions.
 	Extended func(entropy.AssignmentID) time.Duration
 }
 
@@ -85,18 +87,18 @@ type Actor struct {
 
 	// The following fields describe the live lease.
 	assignment entropy.AssignmentID
-	renewedAt  time.Duration // listening time
-	ackBy      time.Duration // ACK deadline in listening time; 0 once ACKed
+	renewedAt  time.Duration // the last renewal, by Config.Listening
+	ackBy      time.Duration // the ACK deadline, by the same clock; 0 once ACKed
 	timer      *time.Timer
-	presumed   map[entropy.AssignmentID]entropy.EndLease // see presume
-	seen       map[entropy.AssignmentID]time.Time        // see noteRunning
+	presumed   map[entropy.AssignmentID]entropy.EndLease // the cause to record if the lease expires; see presume
+	seen       map[entropy.AssignmentID]time.Time        // when each assignment was last known to run, by the wall clock
 
 	multiNode multiNodeState // only for a multi-node job
 	mail      *mailIndex     // nil until it is needed
 	claims    *claims.Table  // nil until it is needed
 	// delivered is the last message that the running attempt may have received, or nil if unknown.
 	delivered *uint64
-	unsaved   bool             // see claims.Claim
+	unsaved   bool             // the attempt has received messages since it last saved its state
 	timeouts  *claims.Timeouts // nil until it is needed
 
 	loadFailed bool // the state is unknown after a journal error, so the actor stays in memory and retries
@@ -158,8 +160,8 @@ func (a *Actor) Receive(c *es.Context) {
 	}
 }
 
-// Idle reports whether the actor may be evicted, which it may if the job has no lease. It is evicted immediately
-// if the job has ended, is behind a backlog, or is sleeping and its mailbox is cheap to reload. A job whose
+// Idle reports whether the actor may be evicted, which it may if the job has no lease. It is evicted immediately if the
+// job has ended, is likely to wait in a long queue, or is sleeping and its mailbox is cheap to reload. A job whose
 // state is unknown may hold a lease, so its actor stays.
 func (a *Actor) Idle() (idle, now bool) {
 	if a.job == nil {
@@ -203,7 +205,7 @@ func (a *Actor) enrich(cmd entropy.JobCommand) entropy.JobCommand {
 		if w := a.job.Holder(m.AssignmentID); w != "" {
 			m.Silence = fleet.Silence(w, a.cfg.Listening())
 		}
-		if m.Cause == entropy.CauseWorkerLost { // gossip can report it before its heartbeat counts as overdue
+		if m.Cause == entropy.CauseWorkerLost { // gossip can report a worker dead before its heartbeat is overdue
 			m.Silence = max(m.Silence, a.cfg.TTL/3)
 		}
 		if a.cfg.Outage != nil && m.Cause != entropy.CauseForgotten {

@@ -2,8 +2,9 @@ package job
 
 import "github.com/entropy-fabric/entropy"
 
-// defersEnd reports whether a command must be deferred because it would end a grant that the worker may still start.
-// The timer then ends the grant once the deadline for starting it has passed, unless the worker reports on it first.
+// defersEnd reports whether a command that ends the lease must be postponed. That is so while the worker has a grant
+// for the job, which lets it start the job without asking. The timer ends the lease once the grant has expired, unless
+// the worker reports on the job first.
 //
 // Invariant: a job without a lease does not start, so it can be canceled or held at once.
 func (a *Actor) defersEnd(cmd entropy.JobCommand) bool {
@@ -11,7 +12,7 @@ func (a *Actor) defersEnd(cmd entropy.JobCommand) bool {
 	if !ok || !a.job.Granted() || end.AssignmentID != a.assignment || a.ackBy <= a.cfg.Listening() {
 		return false
 	}
-	// The first cause stays, so that a later registration does not hide a reboot.
+	// Remember only the first cause, so that a later registration does not overwrite the report of a reboot.
 	if _, known := a.presumed[a.assignment]; !known && (end.Before == 0 || a.job.Lease.Incarnation < end.Before) {
 		a.presumed = map[entropy.AssignmentID]entropy.EndLease{a.assignment: end}
 	}

@@ -16,7 +16,7 @@ func (a *Actor) arm(c *es.Context) {
 	left := a.leaseLeft()
 	switch ack := a.ackBy - a.cfg.Listening(); {
 	case a.job.Granted():
-		if ack > 0 || len(a.presumed) > 0 { // see defersEnd
+		if ack > 0 || len(a.presumed) > 0 { // wake when the grant expires; see defersEnd
 			left = ack
 		}
 	case a.ackBy != 0:
@@ -36,7 +36,7 @@ func (a *Actor) leaseTTL(usual time.Duration) time.Duration {
 
 func (a *Actor) leaseLeft() time.Duration {
 	if id, _ := a.leastRecentlyRenewed(); a.job.Spec.Nodes != nil && a.multiNode.of == a.assignment && id != "" {
-		return min(a.memberLeft(id), a.job.Lease.TTL.D()) // an extension can end early
+		return min(a.memberLeft(id), a.job.Lease.TTL.D()) // recheck after one TTL, because an extended lease can end early
 	}
 	return a.renewedAt + a.job.Lease.TTL.D() - a.cfg.Listening()
 }
@@ -109,7 +109,7 @@ func (a *Actor) onPreview(c *es.Context, m *Preview) (any, error) {
 		return nil, err
 	}
 	if a.job.Spec.Disconnect.Worker == entropy.DisconnectStop && a.leaseTTL(m.Assign.TTL) != m.Assign.TTL {
-		return nil, nil // the worker must not rely on a longer lease before it is recorded
+		return nil, nil // no prefetching: the job needs a longer lease, which must be recorded first
 	}
 	if assignment, ok := a.job.Preview(m.Assign, a.cfg.Now()); ok {
 		return &assignment, nil
@@ -126,7 +126,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 		if delete(a.presumed, m.AssignmentID); !m.Spooled {
 			a.noteRunning(m.AssignmentID, a.cfg.Now())
 		}
-		if granted := a.job.Granted(); granted && m.Spooled || !granted && !a.job.Ending() { // a completion implies the start
+		if granted := a.job.Granted(); granted && m.Spooled || !granted && !a.job.Ending() { // a spooled result will report the start too
 			return
 		}
 	} else if m.Spooled && (a.reload(c) != nil || !a.job.AwaitsCheckpoint(m.AssignmentID)) {

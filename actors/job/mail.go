@@ -11,9 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 )
 
-// FindMail asks where messages are stored. The answer is a [*FoundMail].
+// FindMail asks which of the job's events hold its next messages. The answer is a [*FoundMail].
 type FindMail struct {
-	After *uint64 // nil means after the last message that is done or covered by the saved state
+	After *uint64 // a message number; nil means the last one that is marked done or covered by the saved state
 	Limit int
 }
 
@@ -36,7 +36,7 @@ const (
 	mailPage = 4 << 20
 	// mailPiece is how many events are read at once to rebuild the index.
 	mailPiece = 256
-	// mailJump is the factor that converts Config.NumberJump to the highest message number that a restore skips; see mailFloor.
+	// mailJump is how many message numbers a restore skips for each job number up to Config.NumberJump; see mailFloor.
 	mailJump = 1000
 )
 
@@ -48,7 +48,8 @@ func (a *Actor) mailFloor() uint64 {
 	return a.cfg.NumberJump * mailJump
 }
 
-// surviving maps the number of a message that was lost in a restore to the number of the last surviving message before it.
+// surviving returns the given message number, unless that message was lost in a restore. It then returns the number of
+// the last earlier message that still exists.
 func (a *Actor) surviving(number uint64) uint64 {
 	if number <= a.mailFloor() {
 		number = min(number, a.job.Mail().Last)
@@ -60,20 +61,21 @@ func (a *Actor) surviving(number uint64) uint64 {
 // nextMail returns the number of the message that follows another.
 func (a *Actor) nextMail(number uint64) uint64 { return a.job.ActorRecord().Gaps.Next(number) }
 
-// forgottenBy returns the number of the message that drops out of the index when newest is added, or 0.
+// forgottenBy returns the number of the message that drops out of the mailIndex when the message with the given number
+// is added, or 0. The index holds at most entropy.MaxMailbox messages.
 func (a *Actor) forgottenBy(newest uint64) uint64 {
 	gaps := a.job.ActorRecord().Gaps
 	return gaps.Number(max(gaps.Count(newest), entropy.MaxMailbox) - entropy.MaxMailbox)
 }
 
-// mailIndex locates a job's newest messages among its events. It covers all that are not done.
-// It is extended backward as needed, up to entropy.MaxMailbox messages.
+// mailIndex locates a job's newest messages among its events. It covers at least the messages that the job has not
+// marked as done. It is extended backward as needed, up to entropy.MaxMailbox messages.
 type mailIndex struct {
 	version  uint64    // the job version that the index reflects
 	unseen   uint64    // the events up to this version were not read
 	since    time.Time // timestamp of the oldest event read
 	messages map[uint64]mailEntry
-	keys     map[string]uint64 // message numbers
+	keys     map[string]uint64 // message numbers, by deduplication key
 }
 
 type mailEntry struct {
@@ -134,7 +136,7 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 	}
 }
 
-// loadMail loads the job, and as much of its index as a message to the actor needs.
+// loadMail loads the job, and as much of its mailIndex as is needed to handle the given request.
 func (a *Actor) loadMail(c *es.Context, message any) error {
 	a.forgetAbsence()
 	if err := a.reload(c); err != nil {
@@ -274,7 +276,7 @@ func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
 	case after < box.Done:
 		return nil, entropy.Errorf(entropy.CodeConflict,
 			"job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
-	case after > box.Last: // for example, from another job's checkpoint; continuing would skip messages
+	case after > box.Last: // the cursor may be from another job's checkpoint; using it would skip messages
 		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
 	}
 	size := int64(0)

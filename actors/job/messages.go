@@ -28,8 +28,8 @@ type Offer struct {
 	Answer  func(id entropy.JobID, j *entropy.Job, err error) any
 }
 
-// Preview asks what assignment the job would have. The answer is an *[entropy.Assignment], or nil
-// if the job cannot be claimed ahead.
+// Preview asks what assignment the job would get, without recording anything, so that a worker can prefetch the job.
+// The answer is an *[entropy.Assignment], or nil if the job cannot be prefetched.
 type Preview struct{ entropy.Assign }
 
 // Renew reports that a worker's heartbeat listed an assignment. Send it with Tell. Unless the assignment simply
@@ -38,7 +38,7 @@ type Renew struct {
 	entropy.Held
 	WorkerID    entropy.WorkerID
 	Incarnation uint64
-	At          time.Duration // listening time at which the heartbeat was read
+	At          time.Duration // when the heartbeat was read, by Config.Listening
 	ReplyTo     es.Ref
 	Answer      func(a entropy.AssignmentID, v entropy.Verdict, stop entropy.Reason) any
 }
@@ -50,8 +50,8 @@ type MayAccept struct {
 	WorkerID     entropy.WorkerID
 }
 
-// Revive brings a leased job back after a restart of the control plane. RenewedAt
-// is the listening time of its worker's last known heartbeat.
+// Revive brings a leased job back after a restart of the control plane. RenewedAt is the value of Config.Listening at
+// its worker's last known heartbeat.
 type Revive struct {
 	RenewedAt time.Duration
 	Members   map[entropy.AssignmentID]time.Duration // RenewedAt for each member of a multi-node job

@@ -2,9 +2,10 @@ package job
 
 import "github.com/entropy-fabric/entropy"
 
-// presume remembers a suspected reboot that did not end the job's lease. If the lease then expires, it ends with
-// that cause, so that the reboot costs the job no more than a proven one. A restart of the control plane forgets
-// this, and the lease expires like any other.
+// presume remembers that the job's worker seems to have rebooted, if that did not end the lease because the report may
+// come from a clone of the worker. If the lease then expires, the reboot is recorded as the cause, so that the job uses
+// no more of its retry budget than after a proven reboot. A restart of the control plane forgets this, and the lease
+// expires like any other.
 func (a *Actor) presume(cmd entropy.JobCommand) {
 	end, ok := cmd.(entropy.EndLease)
 	if !ok || !end.Unproven || end.Cause != entropy.CauseRebooted || !a.job.Holds(end.AssignmentID) {

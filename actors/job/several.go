@@ -17,9 +17,9 @@ const joinWait = 10 * time.Second
 // multiNodeState is the actor's in-memory state for the members of a multi-node job.
 type multiNodeState struct {
 	of        entropy.AssignmentID                   // the attempt that the other fields describe
-	heard     map[entropy.AssignmentID]time.Duration // listening time of each member's last renewal
+	heard     map[entropy.AssignmentID]time.Duration // each member's last renewal, by Config.Listening
 	gathering entropy.Gathering
-	joining   []es.Reply // ACKs that wait for the others
+	joining   []es.Reply // replies to ACKs, held until all members have ACKed
 }
 
 // joinOver is the timer message that times out a waiting ACK.
@@ -98,7 +98,8 @@ func (a *Actor) renewMember(m *Renew) bool {
 	return true
 }
 
-// memberRenewedAt returns when a member's lease was last renewed. After an extension that is in the future.
+// memberRenewedAt returns when a member's lease was last renewed. If the lease was extended to outlast a restart, the
+// result may be in the future.
 func (a *Actor) memberRenewedAt(id entropy.AssignmentID) time.Duration {
 	if a.cfg.Extended == nil {
 		return a.multiNode.heard[id]

@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/claims"
 )
 
-// loadClaims builds the table of the loaded job's open claims, unless it is cached.
+// loadClaims builds a.claims from the job's events, unless it is cached. The table lists the children and delayed
+// messages that a retry of the job would reuse. The job must be loaded.
 func (a *Actor) loadClaims() error {
 	if a.claims != nil {
 		return nil
@@ -86,7 +87,7 @@ func (a *Actor) enrichSave(save claims.Save) entropy.SaveState {
 		m.Through = a.nextMail(m.Through)
 	}
 	m.Done = entropy.FinishMail{AssignmentID: m.AssignmentID, Through: m.Through}
-	if m.WakeAfter == nil && m.Through > 0 { // the reply to the last message may follow the save
+	if m.WakeAfter == nil && m.Through > 0 { // do not mark the last message as done: the job may still reply to it
 		m.Done.Through--
 	}
 	m.Done = a.enrichDone(m.Done)

@@ -31,7 +31,8 @@ type Config struct {
 	Ask func(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error)
 	// File is the path of the rule file, which is reloaded when it changes. "" selects the built-in rules.
 	File string
-	// Remedies reports whether remedies are applied now, or only suggested. Nil means applied.
+	// Remedies reports whether the rules' responses to failing or slow workers and to stuck jobs are currently carried
+	// out, or only suggested. Nil means that they are carried out.
 	Remedies func() bool
 	Now      func() time.Time // nil means time.Now
 	Logger   *slog.Logger     // nil discards
@@ -56,7 +57,7 @@ var Principal = entropy.Principal{Role: entropy.RoleProducer, Name: Name}
 // Reflex applies rules to a ledger.
 type Reflex struct {
 	cfg      Config
-	remedies atomic.Bool // whether set has remedies; atomic because startup holds mu for a long time
+	remedies atomic.Bool // the result of HasRemedies; atomic because startup holds mu for a long time
 
 	mu       sync.Mutex
 	set      *rule.Set
@@ -68,7 +69,7 @@ type Reflex struct {
 	ready    bool        // the ledger was read up to the cursor
 	caughtUp bool        // the ledger was read to its end
 	waiting  []rule.Order
-	storming bool // a storm of actions has been logged and has not ended
+	storming bool // the rules are requesting too many actions, and that has been logged
 }
 
 // New returns a Reflex with the rules in cfg.File. It fails with CodeInvalid if the file is invalid.
@@ -274,8 +275,8 @@ func (r *Reflex) record(ctx context.Context, ev *entropy.Event) error {
 	return err
 }
 
-// ask requests the action of a suggestion. If it returns orders along with an error, the request was rejected
-// permanently. An error without orders may be retried.
+// ask requests the action that a rule has suggested. If the request is rejected permanently, it returns the error
+// together with the orders that record the rejection. If it returns only an error, the request may be retried.
 func (r *Reflex) ask(ctx context.Context, s *entropy.Suggestion) ([]rule.Order, error) {
 	request, err := rule.Request(s)
 	if err != nil {

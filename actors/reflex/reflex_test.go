@@ -222,7 +222,8 @@ func TestManyRows(t *testing.T) {
 	}
 }
 
-// proves E-5: once all rows are processed, the passage of time alone can fire a rule or end a storm.
+// proves E-5: once all rows are processed, the passage of time alone can fire a rule or end a storm (a period with too
+// many actions).
 func TestTimePasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t, "storm: {limit: 1 per 1h, quiet: 5m}\nentity_cooldown: 0s\nrules: [{name: r, when: 'true', mode: act, reversible: true, for: 10m, do: {command: c}}]")

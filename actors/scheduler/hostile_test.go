@@ -123,7 +123,7 @@ func TestQueueIsReadAgain(t *testing.T) {
 	})
 }
 
-// proves LIV-1: a job that was claimed ahead is queued again if its actor never answers the offer.
+// proves LIV-1: a job that a worker has prefetched is queued again if its actor never answers the lease offer.
 func TestUnansweredOfferAhead(t *testing.T) {
 	o := &offers{load: []*entropy.Job{ready("a")}}
 	inScheduler(t, o, func(ref es.Ref) {

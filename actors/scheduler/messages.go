@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// Jobs is the scheduler's interface to the job actors. Offer and Preempt must not block; Look is called outside
-// the actor's turn.
+// Jobs is the scheduler's interface to the job actors. Offer and Preempt must not block; Look may, because it is called
+// on another goroutine.
 type Jobs interface {
 	// Offer offers a job a lease. The answer comes as an [Answer].
 	Offer(id entropy.JobID, lease entropy.Assign, claim uint64, replyTo es.Ref)
@@ -28,7 +28,7 @@ type Snapshot struct {
 	Workers []*entropy.Worker
 	// GPUTime is the GPU time that each tenant's finished leases have used this week.
 	GPUTime map[string]time.Duration
-	// Lenders are the actors that have unfinished descendants.
+	// Lenders are the actor jobs that have unfinished descendants, and therefore lend their slots.
 	Lenders []entropy.JobID
 	// Each calls f with every job that is queued or has a lease.
 	Each func(f func(*entropy.Job)) error
@@ -42,16 +42,17 @@ type Config struct {
 	LeaseTTL time.Duration
 	Now      func() time.Time
 	Logger   *slog.Logger
-	// Recall asks a worker to return the grants that it has not started, and must not block.
-	// Without it, no job is granted.
+	// Recall asks a worker to give back the jobs that it has queued locally but not started; see [entropy.Grant]. It
+	// must not block. If it is nil, workers get no jobs to queue.
 	Recall func(entropy.WorkerID)
-	// Brakes returns the current brakes, which keep jobs off workers where such jobs keep failing. The result must
-	// reflect every commit so far. The function must not block. If it is nil, there are no brakes.
+	// Brakes returns the current brakes. A brake keeps a kind of job off a worker on which that kind keeps failing. The
+	// result must reflect every commit so far. The function must not block. If it is nil, there are no brakes.
 	Brakes func() *brake.Set
 }
 
-// Commit notifies the scheduler of committed changes, in commit order. It lists the jobs that entered or left the
-// queue or that gained or lost a lease other than through an offer, the changed workers, and a new policy.
+// Commit notifies the scheduler of committed changes, in commit order. Jobs lists the jobs that entered or left the
+// queue, or gained or lost a lease. It omits leases that result from the scheduler's own offers, which an [Answer]
+// reports.
 type Commit struct {
 	Jobs    []*entropy.Job
 	Workers []*entropy.Worker
@@ -65,7 +66,8 @@ type Loan struct {
 	Lends bool
 }
 
-// Blockers asks which running jobs cause a given hurdle for a queued job. The reply is a sorted []entropy.JobID.
+// Blockers asks which running jobs keep a queued job from starting. Hurdle is the code of one reason why the job waits,
+// such as planner.QueueLimit. The reply is a sorted []entropy.JobID.
 type Blockers struct {
 	ID     entropy.JobID
 	Hurdle string
@@ -105,8 +107,8 @@ type Claim struct {
 	Incarnation uint64
 	Seq         uint64
 	Want        int
-	Ahead       int  // number of additional jobs to earmark for the worker
-	Grants      bool // the worker accepts grants
+	Ahead       int  // number of additional jobs that the worker wants to prefetch
+	Grants      bool // the worker can queue jobs locally; see entropy.Grant
 	Wait        time.Duration
 	Idle        bool // the worker is not schedulable, so the claim only waits
 }
@@ -117,14 +119,14 @@ type Granted struct {
 	Ahead []planner.Earmark
 }
 
-// Confirm asks to assign and start earmarked jobs, using the capacity of assignments that have ended. The reply
-// only means that the offers were sent; ask the job actors for the outcome.
+// Confirm asks to assign and start jobs that a worker has prefetched, using the capacity of assignments that have
+// ended. The reply only means that the offers were sent; ask the job actors for the outcome.
 type Confirm struct {
 	Worker entropy.WorkerID
 	entropy.AckRequest
 }
 
-// Unsuited reports that a job that was earmarked for a worker cannot be claimed ahead.
+// Unsuited reports that one of the jobs chosen for a worker to prefetch cannot be prefetched after all.
 type Unsuited struct{ Worker entropy.WorkerID }
 
 // Withdraw answers a worker's pending claims with the assignments made so far.
@@ -159,9 +161,10 @@ type Answer struct {
 }
 
 type (
-	// closeClaim ends a claim's wait.
+	// closeClaim is the timer message sent when Claim.Wait has elapsed.
 	closeClaim struct{ number uint64 }
-	// abandon ends a closed claim some of whose offers were never answered.
+	// abandon is the timer message that fails a claim if a job has still not answered its lease offer after
+	// answerTimeout.
 	abandon struct{ number uint64 }
 	// reload rebuilds the plan from the journal.
 	reload struct{}
@@ -178,8 +181,8 @@ type (
 )
 
 const (
-	// answerTimeout is how long a closed claim waits for the answers to its offers:
-	// a job's actor may have crashed, the journal may be stuck.
+	// answerTimeout is how long a claim that takes no more jobs waits for the chosen jobs to accept their leases. They
+	// may never answer if an actor has crashed or the journal is stuck.
 	answerTimeout = 10 * time.Second
 	// reloadDelay and lookDelay prevent a tight retry loop while the journal is unreadable or full.
 	reloadDelay = time.Second

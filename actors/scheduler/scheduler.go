@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
-// claim is a claim that has not been answered.
+// claim is a worker's request for jobs that has not been answered yet.
 type claim struct {
 	Claim
 	number  uint64
@@ -32,10 +32,10 @@ type Actor struct {
 	waiting []*claim            // claims that want more jobs and have no offer pending, in order of arrival
 	joint   map[uint64][]uint64 // for each offer to a multi-node job, the claims that it serves
 	last    uint64
-	noClaim uint64 // placeholder claim number for offers to earmarked jobs
+	noClaim uint64 // placeholder claim number for offers to prefetched jobs
 	broken  error  // why the plan is not loaded
 
-	unanswered map[entropy.JobID]time.Duration // offers to earmarked jobs, with their age
+	unanswered map[entropy.JobID]time.Duration // unanswered offers to prefetched jobs, with their age
 }
 
 // New returns the actor. Claim numbers start at a random value, so that the answer to an offer made before a
@@ -194,7 +194,8 @@ func (a *Actor) onClaim(c *es.Context, m *Claim) {
 
 func newAssignment() entropy.AssignmentID { return entropy.AssignmentID(entropy.NewID()) }
 
-// onConfirm starts earmarked jobs. Their leases belong to no claim, so no repeated claim gets them.
+// onConfirm starts jobs that a worker has prefetched. Their leases get no claim number, so that they are not included
+// when the answer to a claim is sent again.
 func (a *Actor) onConfirm(c *es.Context, m *Confirm) {
 	now := a.cfg.Now()
 	a.plan.Vacate(m.Worker, m.Ended)
@@ -225,7 +226,7 @@ func (a *Actor) match(c *es.Context) {
 		}
 		return false
 	})
-	for _, cl := range served { // free slots anywhere come first
+	for _, cl := range served { // queue jobs at workers only after all free slots are filled
 		a.grant(c, cl)
 	}
 	a.waiting = slices.DeleteFunc(a.waiting, func(cl *claim) bool { return len(cl.offered) > 0 })
@@ -343,8 +344,8 @@ func (a *Actor) abandon(c *es.Context, cl *claim) {
 		WithHint("repeat the claim with the same claim_seq"))
 }
 
-// abandonUnanswered looks up the earmarked jobs that have not answered their offer in time. A job
-// whose actor crashed would otherwise keep its room and never be offered again.
+// abandonUnanswered rereads the prefetched jobs that have not answered their lease offer in time. A job whose actor
+// crashed would otherwise hold capacity on the worker and never be offered a lease again.
 func (a *Actor) abandonUnanswered(c *es.Context) {
 	for _, id := range slices.Sorted(maps.Keys(a.unanswered)) {
 		if a.unanswered[id] += roundInterval; a.unanswered[id] > answerTimeout {

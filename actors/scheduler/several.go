@@ -38,7 +38,7 @@ func (a *Actor) offerMultiNode(c *es.Context) {
 	}
 }
 
-// ready returns the workers whose claims wait, and these claims.
+// ready returns the workers that are waiting for jobs, and each one's pending claim.
 func (a *Actor) ready() (ready []planner.Ready, claims map[entropy.WorkerID]*claim) {
 	claims = make(map[entropy.WorkerID]*claim, len(a.waiting))
 	for _, cl := range a.waiting {

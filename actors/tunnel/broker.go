@@ -56,7 +56,7 @@ func (b *Broker) station(w entropy.WorkerID) *station {
 	return s
 }
 
-// Polled reports whether the worker has asked for orders since the start.
+// Polled reports whether the worker has called Orders since the control plane started.
 func (b *Broker) Polled(w entropy.WorkerID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

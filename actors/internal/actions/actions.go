@@ -128,7 +128,7 @@ func (s *Service) requestAction(ctx context.Context, q *entropy.Asked) (entropy.
 		if done(); err == nil {
 			out := v.(*action.Outcome)
 			if out.Unchanged && tries == 0 && fromOtherSource(out.Action, q) {
-				continue // another source took the id in between
+				continue // a concurrent request from another source took the ID
 			}
 			return entropy.ActionResult{Action: s.actionInfo(out.Action), Duplicate: out.Unchanged}, nil
 		}
@@ -209,8 +209,8 @@ func (s *Service) action(ctx context.Context, id entropy.ActionID) (*entropy.Act
 	return d.(*entropy.Action), nil
 }
 
-// withWaitNote updates the note on which executor an order waits for. The command may have been reassigned since
-// the order was issued.
+// withWaitNote returns the action with an up-to-date note on which executor it is waiting for. The stored note may be
+// stale, because the policy may have moved the command to another executor since the attempt was issued.
 func (s *Service) withWaitNote(a *entropy.Action) *entropy.Action {
 	if l := a.Live(); l == nil || l.Executor != "" || s.cfg.Waits == nil {
 		return a
@@ -302,8 +302,8 @@ func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.E
 	return v.(entropy.ActionVerdict), nil
 }
 
-// failAttempt ends the attempt whose final report was refused, because its executor sends no other.
-// The action is not retried: its effect may have happened.
+// failAttempt marks an attempt as failed after its final report was refused. The executor will not report again, so the
+// attempt would otherwise stay open. The action is not retried, because its effect may have happened.
 func (s *Service) failAttempt(ctx context.Context, executor string, e *entropy.Event, refusal error) error {
 	var sent entropy.ActionReport
 	_ = json.Unmarshal(e.Attrs, &sent) // a field of the wrong type leaves the others readable
@@ -365,11 +365,13 @@ func unprocessable(err error) bool {
 	return false
 }
 
-// actionKey returns the entity of an action, which is also its key in the bell.
+// actionKey returns an action's entity name in the journal. Calls that wait for the action use it as their [bell.Bell]
+// key.
 func actionKey(id entropy.ActionID) string { return entropy.Entity(entropy.KindAction, string(id)) }
 
-// forSource gives a request an ID of its own if an action from another source holds its id.
-// CloudEvents identifies an event by source and id together. The first source keeps the plain id.
+// forSource returns the request with a different action ID if an action from another source already has its ID.
+// CloudEvents identifies an event by source and ID together, so two sources may use the same ID. The first keeps it,
+// and the others get a hash of their source and that ID.
 func (s *Service) forSource(ctx context.Context, q *entropy.Asked) (*entropy.Asked, error) {
 	if q.Event.ID == "" || q.Event.Source.System == "" {
 		return q, nil
@@ -381,7 +383,7 @@ func (s *Service) forSource(ctx context.Context, q *entropy.Asked) (*entropy.Ask
 	h := sha256.Sum256(append(append(source, 0), q.Event.ID...))
 	own := *q
 	own.ID = entropy.ActionID("act-" + hex.EncodeToString(h[:16]))
-	// Look for this ID first: retention may have removed the action that held the plain one.
+	// Look up the hashed ID first. The other source's action may have been pruned since the hashed ID was chosen.
 	if _, err := s.action(ctx, own.ID); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return &own, err
 	}

@@ -122,7 +122,7 @@ func (s Manager) ActionChanged(before, a *entropy.Action) {
 // LetterChanged applies a committed change of a dead letter.
 func (s Manager) LetterChanged(d *entropy.DeadLetter) { s.backlog.letter(d) }
 
-// OpenLetters returns the number of open dead letters.
+// OpenLetters returns the number of dead letters that have been neither replayed nor dropped.
 func (s Manager) OpenLetters() int64 { return s.backlog.dead.Load() }
 
 // Dispatch passes the actions that a commit has changed to the dispatcher. Set recheck after a policy or clock

@@ -41,7 +41,7 @@ func (t *actionProgress) ended(id entropy.ActionID) {
 		return
 	}
 	if slices.Contains(t.finished, id) {
-		return // it had ended already; this commit only adds evidence
+		return // the action had already ended; this commit only records a late report
 	}
 	t.finished = append(t.finished, id)
 	if len(t.finished) > outputsKept {

@@ -45,8 +45,8 @@ type Request struct {
 	scope   string
 	lineage *entropy.Lineage
 	actor   *entropy.Job
-	action  bool // the control plane's executor makes the call
-	program bool // a rule, a schedule or a producer requested that action
+	action  bool // the control plane makes the call to carry out an action
+	program bool // that action was requested by a rule, a schedule or a producer, not by a person
 	firing  bool // a schedule makes the call
 	dryRun  bool
 	inputs  *content.Checker
@@ -100,7 +100,8 @@ func (r *Request) forAction(a *entropy.Action) error {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: %s, who requested the action, was removed", a.Principal)
 	}
 	r.program = who.Role == "" && !strings.HasPrefix(a.Principal, string(entropy.RoleAdmin)+":")
-	if r.action, r.who, r.caller = true, who, a.Principal; rights.WroteAction(who, a) { // only the author becomes the owner, who can see the variables
+	// A job's owner can see its environment variables, so the requester owns the job only if they wrote the action.
+	if r.action, r.who, r.caller = true, who, a.Principal; rights.WroteAction(who, a) {
 		r.owner = a.Principal
 	}
 	return nil
@@ -125,10 +126,11 @@ func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error 
 		}
 		return nil
 	}
-	// A later job may get the ID of a pruned one, but must not get its children.
+	// Scope the idempotency keys by more than the parent's ID. A later job may reuse that ID, and must not match these
+	// children.
 	r.scope = fmt.Sprint("child ", parent.ID, " ", parent.Number, " ", parent.CreatedAt.UnixMilli())
 	r.actor, r.lineage = parent, &entropy.Lineage{Parent: parent.ID, Ancestors: append(slices.Clone(parent.Ancestors()), parent.ID)}
-	return parent.CheckAttempt(spawner.AssignmentID) // fail, because an unlinked child would survive its parent's cancellation
+	return parent.CheckAttempt(spawner.AssignmentID) // reject a stale attempt: without a parent, its child would escape a cancel
 }
 
 // MayPrioritize returns an error if priority exceeds the limit of the calling user or actor. Operators are exempt.

@@ -64,7 +64,7 @@ func (r *Request) reserve(ctx context.Context, g *entropy.Group, tickets Tickets
 			claims = append(claims, claim{id, rights.Tenant(spec), jobs})
 		}
 		if last != nil && spec.Array != nil && arrayOf(last) == arrayOf(spec) && reflect.DeepEqual(last.Project, spec.Project) {
-			return // members share their files, which may be many
+			return // charge an array only once: its members share their files, which may be many
 		}
 		last, err = spec, policy.CheckPriority(rights.Tenant(spec), spec.Priority)
 		if r.dryRun {

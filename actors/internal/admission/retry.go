@@ -23,8 +23,8 @@ type Retry struct {
 }
 
 // AdmitRetry checks a retry. A job belongs to the user who chose its code, because it runs with their account and
-// variables. A retry therefore keeps the original owner, unless it changes the code. If that owner could no longer
-// submit the job, the caller's permissions apply instead, and the retry belongs to no user.
+// environment variables. A retry therefore keeps the original owner, unless it changes the code. If that owner could no
+// longer submit the job, the caller's permissions apply instead, and the retry belongs to no user.
 func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
 	if r.who.Role == entropy.RoleJob { // the new job would be outside the calling job's tree
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
@@ -100,8 +100,8 @@ func WithLabel(labels map[string]string, key, value string) map[string]string {
 	return changed
 }
 
-// changesCode reports whether the changes let the caller run their own code. A setup, a project and a variable
-// such as BASH_ENV all do; resources and timeouts do not.
+// changesCode reports whether the changes let the caller run their own code. A setup command, a project directory and
+// an environment variable such as BASH_ENV all do; resources and timeouts do not.
 func changesCode(c *entropy.RetryChanges) bool {
 	return c != nil && (c.Setup != nil || c.Project != nil || len(c.Env) > 0)
 }
@@ -113,8 +113,8 @@ func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	if !redact.SeesAll(r.who) && !rights.SetVariables(ctx, &r.records, r.who, x.Old) {
 		hidden = slices.DeleteFunc(slices.Collect(maps.Keys(x.Old.Spec.Env)), rights.IsPublicVariable)
 	}
-	// Replacing the values is not enough for an array: a later retry combines the array's own
-	// variables with the setup and project of this one.
+	// For an array, it is not enough that the caller overrides the hidden variables. A later retry would run the
+	// caller's setup and project with the array's original values.
 	if array := x.Old.OriginalArray(); array != "" && len(hidden) > 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "the environment variables of array %s are hidden because another user set them", array).
 			WithHint("retry it without --setup, --project and --env, or copy it with entropy clone and give each variable a value")
@@ -131,8 +131,9 @@ func (r *Request) checkChangedCode(ctx context.Context, x Retry) error {
 	return r.checkInheritedCode(x)
 }
 
-// checkInheritedCode refuses to give new variables to code that another user's retry brought
-// into an array. The array itself still shows its own project and setup.
+// checkInheritedCode keeps the caller from unknowingly passing environment variables to another user's code. That would
+// happen if the other user changed the project or setup in an earlier retry of the array: the new retry inherits that
+// change, although the array still shows its original project and setup.
 func (r *Request) checkInheritedCode(x Retry) error {
 	foreign := x.Changes.Project == nil && !reflect.DeepEqual(x.Old.Spec.Project, x.Array.Spec.Project) ||
 		x.Changes.Setup == nil && !reflect.DeepEqual(x.Old.Spec.Setup, x.Array.Spec.Setup)

@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// Submission is a submission with its tenant filled in, and its ticket.
+// Submission is a submission that [Request.Admit] has checked. Its tenant is filled in, and Ticket holds the result of
+// the checks.
 type Submission struct {
 	entropy.Submission
 	Ticket *Ticket
@@ -56,8 +57,8 @@ func (r *Request) issue(ctx context.Context, who entropy.Principal, spec *entrop
 		return nil, err
 	}
 	ctx = entropy.WithPrincipal(ctx, who)
-	// A schedule keeps firing when a secret or a notification target is removed. Its job or the
-	// notification then fails, which its owner notices sooner than a skipped run.
+	// Secrets and notification targets are not checked when a schedule fires. If one has been removed, the job or its
+	// notification fails instead, which the owner notices sooner than a skipped run.
 	if len(spec.Secrets) > 0 && r.gate.CheckSecrets != nil && !r.firing {
 		if err := r.gate.CheckSecrets(ctx, spec); err != nil {
 			return nil, err
@@ -91,7 +92,8 @@ func (g *Gate) checkNotify(ctx context.Context, spec *entropy.JobSpec) error {
 	return g.CheckNotify(ctx, spec)
 }
 
-// inherit gives an actor's child its parent's tenant, and refuses one that would have more rights.
+// inherit applies only if an actor job is submitting. It gives the child the parent's tenant, and rejects a child that
+// would have more permissions than the parent.
 func (r *Request) inherit(sub *entropy.Submission) error {
 	parent, spec := r.actor, &sub.Spec
 	if parent == nil {

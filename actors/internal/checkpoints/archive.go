@@ -72,7 +72,8 @@ func writeCheckpoint(w io.Writer, m *entropy.CheckpointManifest, packs *packRead
 	return buffered.Flush()
 }
 
-// packReader reads and verifies chunks. It keeps the last pack open.
+// packReader reads and verifies the chunks of a checkpoint's files. Chunks are stored together in pack files, and the
+// reader keeps the last of those open.
 type packReader struct {
 	store Store
 	job   entropy.JobID

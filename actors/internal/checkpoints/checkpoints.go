@@ -66,8 +66,8 @@ func New(cfg Config) Manager {
 	return Manager{&Service{cfg: cfg, linker: linker, shards: liveShards{sets: make(map[entropy.AssignmentID]shardSet)}}}
 }
 
-// jobLocks serializes a job's commits with the removal of its unused parts, so that no part is removed between
-// verifying a commit and recording it. The locks are striped by job ID.
+// jobLocks serializes committing a job's checkpoint with removing the job's unused checkpoint parts, so that no part is
+// removed between verifying a commit and recording it. The locks are striped by job ID.
 type jobLocks [64]sync.Mutex
 
 func (l *jobLocks) of(id entropy.JobID) *sync.Mutex {
@@ -235,7 +235,8 @@ func readManifest(store Store, c *entropy.CheckpointCommit) (*entropy.Checkpoint
 	return m, missing, err
 }
 
-// manifests returns the manifests of a job's checkpoints, and of its shards that have not been joined yet.
+// manifests returns the manifests whose parts must be kept: those of the job's checkpoints, and those of the per-member
+// shards that a multi-node job has saved toward its next checkpoint.
 func (s *Service) manifests(j *entropy.Job) []entropy.CheckpointPart {
 	var parts []entropy.CheckpointPart
 	for _, c := range j.Checkpoints {
@@ -321,8 +322,8 @@ func CannotResume(id entropy.JobID, why string) *entropy.Error {
 		WithHint("start it from the beginning with: entropy retry %s", id)
 }
 
-// StoreInherited makes the parts of inherited checkpoints durable under the IDs of the new jobs.
-// If those are never accepted, the next sweep removes the parts.
+// StoreInherited prepares the jobs in g that resume from another job's checkpoints: it durably links the checkpoints'
+// parts under each new job's ID. If the jobs are never created, the next sweep removes the parts.
 func (s Manager) StoreInherited(g *entropy.Group) error {
 	for i := range g.Jobs {
 		j := &g.Jobs[i]

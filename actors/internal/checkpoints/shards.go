@@ -10,12 +10,13 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// This file joins the shards that the members of a multi-node job save into one ordinary checkpoint. Only that
-// checkpoint is journaled; all other state is in memory. A member keeps its shard and polls until the step is
-// complete, so a restarted control plane rebuilds the state from those polls.
+// Each member of a multi-node job may save its own part of a checkpoint, called a shard, under a step number. When all
+// members have saved the same step, this file joins their shards into one ordinary checkpoint. Only that checkpoint is
+// journaled; all other state is in memory. A member keeps its shard and polls until the step is complete, so a
+// restarted control plane rebuilds the state from those polls.
 
-// shardsKept is the number of unjoined shards kept per member: one for the step that all members agreed on, and
-// one for the last step that the member marked before it ended.
+// shardsKept is the number of shards kept per member until they are joined: one for the step that all members agreed to
+// save, and one for the last step that the member had ready when it ended.
 const shardsKept = 2
 
 // shardSet has the state of each member of one attempt, by rank. The job's lock in
@@ -82,7 +83,9 @@ func (set shardSet) lacking(step uint64) (ranks []int) {
 	return ranks
 }
 
-// advise tells a member what to do with its shard of an incomplete step.
+// advise returns the reply to a member while some shards of a step are still missing. The reply says whether the
+// member's shard is already stored, is wanted now, must wait for another member to reach the step, or is useless
+// because another member has ended.
 func (set shardSet) advise(members []entropy.JobMember, rank int, step uint64) *entropy.ShardAdvice {
 	lacking := set.lacking(step)
 	a := &entropy.ShardAdvice{State: entropy.ShardWanted, Member: lacking[0]}
@@ -136,7 +139,7 @@ func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *entropy.Ch
 		reply, err = s.recordCheckpoint(ctx, &whole, m)
 	}
 	if err != nil {
-		delete(set[rank].stored, c.Seq) // this member sends it again, or reports the refusal
+		delete(set[rank].stored, c.Seq) // the member will resend its shard, or report that it was rejected
 		return reply, err
 	}
 	reply.Shard = &entropy.ShardAdvice{State: entropy.ShardWhole, Step: c.Seq}

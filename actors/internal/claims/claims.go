@@ -26,27 +26,30 @@ const (
 	Adopted = "adopted:" // the ID of a child from a release that made no claims
 )
 
-// Unique is the prefix of the work hash of a child that was submitted with job.Unique. The child's name is treated as
-// chosen by the programmer, except that a retry gets the same child even if it proposes a different name.
+// Unique is the prefix of Request.Work for a child that was submitted with the job.Unique option. Its key is treated as
+// chosen by the programmer, with one exception. The key depends on the time, so a retry of the parent gets the same
+// child even if it proposes a different key.
 const Unique = "~"
 
-// exact is the prefix of the work hash of a request whose name the programmer chose.
+// exact is the prefix of Request.Work if the programmer chose the child's key or ID, instead of the client generating
+// it.
 const exact = "="
 
 // Request asks for the name, which is a key or an ID, of one child job or delayed message.
 type Request struct {
 	Name  string        // proposed by the client; the same when the call is retried
-	Work  string        // see [Hasher.Work]
+	Work  string        // a hash of what the child runs and reads; see [Hasher.Work]
 	Exact bool          // the programmer chose the name
 	ID    entropy.JobID // the ID that a child with this name has
 }
 
-// Claim is a message to a job's actor. The answer is a [Named] for each request.
+// Claim asks a job's actor which key or ID to use for each new child or delayed message. The answer is a [Named] for
+// each request.
 type Claim struct {
 	Assignment entropy.AssignmentID
 	Requests   []Request
-	Refused    []string             // names to forget
-	Existing   []entropy.ChildClaim // the children that the actor had before its first claim
+	Refused    []string             // names whose claims are dropped, because their submission was rejected
+	Existing   []entropy.ChildClaim // children created under an earlier release, which recorded no claims
 	Replays    bool                 // the attempt is known not to have requested any of Existing yet
 	Timeouts   Timeouts             // the receive timeouts that preceded the requests
 	Unsaved    bool                 // the attempt has received something since its last save
@@ -64,7 +67,8 @@ func (c *Claim) Send(ctx context.Context, jobs *es.Shards) ([]Named, error) {
 // First reports whether an actor has neither made a claim nor saved its state.
 func First(j *entropy.Job) bool { return j.ActorRecord().Claims == 0 && j.ActorRecord().Saved == 0 }
 
-// Save asks a job's actor to store its state, which closes claims.
+// Save asks a job's actor to store the job's state. Later attempts start from that state, so the claims made so far are
+// closed and no longer match requests.
 type Save struct {
 	entropy.SaveState
 	UnreadEnds bool // an unread notice of a child's end will wake the actor immediately
@@ -77,20 +81,25 @@ type Named struct {
 	Inherited bool // an earlier attempt claimed the name, and this attempt has not used it for a different work hash
 }
 
-// Table holds the open claims of one actor. It is built by replaying the job's events.
+// Table holds the open claims of one actor job: the children and delayed messages that a later attempt would reuse. It
+// is built by replaying the job's events.
 type Table struct {
 	all     map[string]*claim // by name
 	made    int
-	orphans int // claims closed by a rejected message that the last attempt had not requested
+	orphans int // earlier attempts' claims that were closed unused when a message was rejected
 
 	attempt entropy.AssignmentID
-	held    map[string]*claim   // the current attempt's claims, by requested name
-	free    map[string][]*claim // earlier attempts' claims by work and by request, oldest first; some may be held by now
+	held    map[string]*claim // the current attempt's claims, by requested name
+	// free indexes the claims of earlier attempts by both work hash and spec hash, oldest first. The current attempt
+	// may have taken some of them since.
+	free map[string][]*claim
 
-	timeouts []timeout // the timeouts of those claims, in order
+	timeouts []timeout // the receive timeouts recorded with those claims, in order
 	timed    []*claim  // the claims of any attempt that have timeouts
 
-	leaving bool   // the attempt made claims after asking to sleep, as in a deferred call; the next start closes them
+	// leaving is true if the attempt made claims after it asked to sleep, for example in a deferred call. Those claims
+	// are closed when the next attempt starts.
+	leaving bool
 	newMail uint64 // the first message that no earlier attempt can have received, or 0
 }
 
@@ -105,7 +114,8 @@ type claim struct {
 // New returns an empty table.
 func New() *Table { return &Table{all: map[string]*claim{}} }
 
-// begin frees all claims if the attempt is a new one.
+// begin switches the table to the given attempt. If that is a new attempt, all open claims become available to it for
+// reuse.
 func (t *Table) begin(attempt entropy.AssignmentID) {
 	if t.attempt == attempt {
 		return
@@ -116,7 +126,7 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 		for _, x := range c.Timeouts {
 			t.timeouts = append(t.timeouts, timeout{x, c})
 		}
-		if strings.HasPrefix(c.Work, Unique) { // of several job.Unique periods, only the newest claim may be reused
+		if strings.HasPrefix(c.Work, Unique) { // job.Unique makes one claim per time period; reuse only the newest
 			delete(t.free, c.Work)
 		}
 		for _, by := range []string{spec(c.Request), c.Work} {
@@ -125,7 +135,8 @@ func (t *Table) begin(attempt entropy.AssignmentID) {
 	}
 }
 
-// spec strips the counter from a request's name, which leaves the client's hash of the whole spec.
+// spec removes the counter from a generated name of the form "HASH/COUNTER". What remains is the client's hash of the
+// child's whole spec.
 func spec(name string) string { return name[:strings.LastIndexByte(name, '/')+1] }
 
 // Apply updates the table with an event of the job. Applying the result of [Table.Claim] changes nothing.
@@ -136,7 +147,8 @@ func (t *Table) Apply(e *entropy.JobEvent) {
 			t.closeHeld()
 		}
 	case e.Type == entropy.JobSnoozed, e.Type == entropy.JobCheckpointed, e.Type == entropy.JobSlept:
-		// The next attempt is not a retry, so it replays no timeouts and job.Unique uses the current period.
+		// The next attempt continues instead of repeating this one. It must not replay receive timeouts, or reuse a
+		// job.Unique child from an earlier time period.
 		t.forgetTimeouts()
 		for _, c := range t.all {
 			if strings.HasPrefix(c.Work, Unique) {
@@ -198,11 +210,11 @@ func (t *Table) note(x entropy.ChildClaim) {
 		}
 	}
 	if !c.held && !x.Free {
-		if strings.HasPrefix(c.Name, Adopted) { // the work could not always be derived from the stored spec
+		if strings.HasPrefix(c.Name, Adopted) { // replace the hash, which Hasher.StoredWork cannot always compute
 			c.Work = x.Work
 		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
-		if len(x.Timeouts) > 0 { // a save may have closed the claim that had them
+		if len(x.Timeouts) > 0 { // take these over: a save may have closed the claim that recorded them first
 			c.Timeouts, t.timed = x.Timeouts, append(t.timed, c)
 		}
 	}
@@ -212,15 +224,16 @@ func (t *Table) note(x entropy.ChildClaim) {
 	}
 }
 
-// Spare reports whether earlier attempts left claims that this attempt may still take over, once it has processed the
-// messages up to the given number.
+// Spare reports whether a save must keep claims open because this attempt may still reuse them. That is so if earlier
+// attempts left claims that it has not matched yet, and it has not reached a message that they never received. The
+// through argument is the number of the last message that it has processed.
 func (t *Table) Spare(attempt entropy.AssignmentID, through uint64) bool {
 	t.begin(attempt)
 	return len(t.all) > len(t.held) && (t.newMail == 0 || through < t.newMail)
 }
 
-// Claim assigns a name to each request, and returns the command that records the claims. If the command fails,
-// the table must be rebuilt. delivered is the last message that the attempt may have received.
+// Claim assigns a name to each request, and returns the command that records the claims. If the command fails, the
+// table must be rebuilt. The delivered argument is the number of the last message that the attempt may have received.
 func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entropy.ClaimChildren) {
 	t.begin(m.Assignment)
 	cmd, names := entropy.ClaimChildren{AssignmentID: m.Assignment}, make([]Named, len(m.Requests))
@@ -256,7 +269,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}
-	if !m.Unsaved { // otherwise the next attempt repeats the work
+	if !m.Unsaved { // with unsaved input, the next attempt repeats these requests and needs the claims
 		cmd.WakeAfter = j.ActorRecord().WakeAfter
 	}
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans

@@ -8,9 +8,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A receive that times out must be replayed if the actor then creates a child or timer. Otherwise a later
-// attempt could get a message from that receive, and use the child for different work. The timeout is therefore
-// journaled with the next claim, and replayed to any attempt that has not taken over that claim yet.
+// Suppose that an actor job's receive times out, and the job then creates a child or timer. In a later attempt, the
+// same receive must time out again. If it returned a message instead, the attempt could reuse that child for a
+// different purpose. The timeout is therefore journaled with the child's claim, and replayed to any attempt that has
+// not reused that claim yet.
 //
 // Invariant: a replay delays only messages that no attempt has received, and only for a receive whose timeout
 // is no longer than the recorded one. Receive calls have no identity, so any wider match would be a guess.
@@ -28,11 +29,12 @@ type Received struct {
 // AllTimeouts is a special name in Claim.Refused that discards all recorded receive timeouts.
 const AllTimeouts = "timeouts"
 
-// Timeouts collects the timeouts since the running attempt's last message, for its next claim.
+// Timeouts collects the receives that have timed out since the running attempt last got a message. They are journaled
+// with the attempt's next claim.
 type Timeouts struct {
 	list    []entropy.ReceiveTimeout
-	claimed bool // a claim has followed them
-	open    bool // no save has closed that claim
+	claimed bool // a claim was made after these timeouts
+	open    bool // the job has not saved its state since that claim
 }
 
 // Add records the outcome of a receive.
@@ -78,7 +80,8 @@ func (s *Timeouts) take() []entropy.ReceiveTimeout {
 	return slices.Clone(s.list)
 }
 
-// Replay asks a job's actor which messages of a page a receive may return. The reply is a [Replayed].
+// Replay asks a job's actor which of Messages a receive may return. Messages that arrived after an earlier attempt's
+// receive timed out are held back until that timeout is replayed. The reply is a [Replayed].
 type Replay struct {
 	Assignment entropy.AssignmentID
 	Query      entropy.MailQuery
@@ -97,7 +100,8 @@ type timeout struct {
 	of *claim
 }
 
-// follows returns a predicate for the messages and child ends that came after x.
+// follows returns a function that reports whether a message, or the notice that a child has ended, arrived after the
+// timeout x.
 func follows(x *entropy.ReceiveTimeout) func(entropy.Mail) bool {
 	return func(m entropy.Mail) bool {
 		return m.Number > x.After || m.Ended != "" && x.Ends != nil && m.Seq > *x.Ends
@@ -123,7 +127,8 @@ func (t *Table) forgetTimeouts() {
 	t.timed, t.timeouts = nil, nil
 }
 
-// covers reports whether the receive q would also have returned empty at this point.
+// covers reports whether the receive q would also have returned nothing if it had been made in place of the receive
+// that x records.
 func (x *timeout) covers(q *entropy.MailQuery) bool {
 	if q.Ends != nil && x.Ends == nil {
 		return false
@@ -150,10 +155,11 @@ func (t *Table) Replay(m *Replay) Replayed {
 	return Replayed{Timeout: new(x.ReceiveTimeout)}
 }
 
-// noteNew is called for each new claim, and drops the timeouts recorded before the last save. The attempt may
-// have resumed after those receives, and requested different work instead of the child that followed them.
+// noteNew is called when the attempt makes a claim that matches no earlier one. It drops the receive timeouts that were
+// recorded before the last save. The new claim suggests that the attempt resumed after those receives and took a
+// different path, so they must not be replayed.
 func (t *Table) noteNew(c entropy.ChildClaim) {
-	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // a key may name a child from before the save
+	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // a chosen key may refer to a child from before the save
 		return
 	}
 	t.timeouts = slices.DeleteFunc(t.timeouts, func(x timeout) bool {

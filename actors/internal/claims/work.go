@@ -84,8 +84,8 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 	return Hash(parts...)
 }
 
-// StoredWork returns the work hash of a child that was submitted with a key under an earlier release of Entropy. It
-// returns "" if only the child's name can identify it.
+// StoredWork is like Work, for an existing child that an earlier release of Entropy created with the given idempotency
+// key. It returns "" if the child can be matched only by its key or ID.
 func (h *Hasher) StoredWork(j *entropy.Job, key string) string {
 	if !childkey.Counted(key, string(j.Parent())) {
 		return ""

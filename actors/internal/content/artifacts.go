@@ -109,7 +109,8 @@ func (s *Service) StageArtifacts(ctx context.Context, id entropy.JobID, a entrop
 	}
 }
 
-// stageBatch stages contents by their hashes, and returns those that are not staged.
+// stageBatch stages the files in batch, which maps each SHA-256 to its content. It returns the hashes of those that
+// could not be staged.
 func (s *Service) stageBatch(ctx context.Context, a entropy.AssignmentID, batch map[string][]byte) (missing []string) {
 	if s.stager != nil {
 		if missing, err := s.stager.StageMany(a, batch); err == nil {

@@ -9,15 +9,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 )
 
-// A completion's attachments are stored before its verdict is decided. If storing fails, the verdict tells the
-// worker to upload them separately, and that upload reports the error.
+// A completion may carry small output and artifacts inline, and these are stored before the job decides on it. If
+// storing fails, askForUpload tells the worker to upload them separately. That upload then reports the error.
 
 func askForUpload(reply *entropy.CompletionReply, err error) {
 	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
 }
 
-// StoreResults stores the output and artifacts of the completions that have no verdict yet. It reports for each
-// whether its artifacts were not published; see [Service.publish].
+// StoreResults stores the output and artifacts of each completion whose reply has no verdict yet. In the result,
+// unpublished[i] is true if the artifacts of items[i] were not made permanent; see [Service.publish].
 func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) (unpublished []bool) {
 	unpublished = make([]bool, len(items))
 	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
@@ -53,7 +53,8 @@ func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, r
 	return unpublished
 }
 
-// admitOutput checks attached output as [Service.AppendLog] checks an upload.
+// admitOutput checks and charges the output that a completion carries inline, as [Service.AppendLog] does for uploaded
+// output.
 func (s *Service) admitOutput(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
 	if err := s.cfg.Jobs.MayAccept(ctx, c.JobID, c.AssignmentID); err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ type Store interface {
 	Stage(ctx context.Context, a entropy.AssignmentID, sha256 string, size, offset int64, r io.Reader) (int64, error)
 	// Publish makes staged content permanent and returns the hashes it does not have.
 	Publish(ctx context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error)
-	// Discard sets staged leftovers aside as evidence.
+	// Discard removes an assignment's unpublished uploads from staging. The store may keep them for later inspection.
 	Discard(a entropy.AssignmentID)
 	AppendLog(a entropy.AssignmentID, stream string, offset int64, p []byte) (int64, error)
 	// SkipLog records that the output up to an offset no longer exists.
@@ -86,7 +86,7 @@ func (s *Service) withFiles(ctx context.Context, id entropy.JobID) (*entropy.Job
 // maxKnownBlobs limits the total number of blobs in a TreeCache.
 const maxKnownBlobs = 500_000
 
-// TreeCache remembers the blobs of recently used trees. It is safe for concurrent use.
+// TreeCache caches the list of files (blobs) in each recently used directory tree. It is safe for concurrent use.
 type TreeCache struct {
 	Store Store
 

@@ -21,7 +21,8 @@ func (s *Service) confinedTenant(ctx context.Context) string {
 	return entropy.PrincipalFrom(ctx).Within()
 }
 
-// putOwned stores a blob. A tenant must send all of it once, even if it is stored already.
+// putOwned stores a blob, and records that the caller's tenant may use it. To prove that it has the content, each
+// tenant must send all of it once, even if the blob is already stored.
 func (s *Service) putOwned(ctx context.Context, hash string, size int64, r io.Reader) error {
 	tenant, store := s.confinedTenant(ctx), s.uploads
 	if tenant == "" || store.Owns(tenant, hash) {
@@ -76,7 +77,7 @@ func (s *Service) missingFor(ctx context.Context, hashes []string) []string {
 // Checker checks access to the content that the specs of one call refer to.
 type Checker struct {
 	s      *Service
-	tenant string           // the tenant for which trees and used are cached
+	tenant string           // the tenant to which the two caches below apply
 	trees  map[string]bool  // trees that have passed the check
 	used   map[string]int64 // content used by the tenant's jobs and schedules; nil until needed
 }
@@ -132,7 +133,8 @@ func (c *Checker) checkBlob(ctx context.Context, hash, name string) error {
 	if tenant == "" || store.Owns(tenant, hash) {
 		return nil
 	}
-	// Ownership is not recorded for artifacts or an operator's uploads, and is lost in a restore.
+	// Also accept content that the tenant's jobs or schedules already use. The store records no owner for artifacts or
+	// an operator's uploads, and a restore loses the records.
 	if c.used == nil {
 		var err error
 		if c.used, err = c.s.cfg.Disk.UsedContent(ctx, tenant); err != nil {

@@ -8,14 +8,16 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// A user's action request is charged like a job's spec. An action has no files to delete, so it leaves the
-// tenant's total when it ends. It then counts as unpruned data, together with its results.
+// A user's action request counts toward the tenant's disk usage like a job's spec. The user cannot delete an action, so
+// it stops counting toward the total when it ends. From then on, the request and its results count as
+// DiskUsage.Unpruned: data that the journal holds until it is pruned.
 
 func requestCharge(id entropy.ActionID, envelope []byte) *specCharge {
 	return &specCharge{id: entropy.JobID(entropy.Entity(entropy.KindAction, string(id))), record: max(0, int64(len(envelope))-freeRecord)}
 }
 
-// ChargeAction charges a user's request. Call done when it is recorded or refused, whatever the error.
+// ChargeAction counts a user's action request against the tenant's disk quota. Call done once the request is recorded
+// or refused, even if ChargeAction returns an error.
 func (s Manager) ChargeAction(ctx context.Context, id entropy.ActionID, envelope []byte) (done func(), err error) {
 	x := requestCharge(id, envelope)
 	x.grows = true
@@ -39,7 +41,8 @@ func endedSize(a *entropy.Action) int64 {
 	return requestCharge(a.ID, a.Request).record + max(0, int64(results)-freeRecord)
 }
 
-// ActionChanged counts a committed end or result, which is never refused. It does not block.
+// ActionChanged updates the tenant's disk usage when an action has ended or got a late result. The change is already
+// committed, so no quota can refuse it. ActionChanged does not block.
 func (s Manager) ActionChanged(before, a *entropy.Action) {
 	if n := endedSize(a) - endedSize(before); n > 0 && !s.limits(a.Tenant).none() {
 		s.accounts.account(a.Tenant).ended.Add(n)

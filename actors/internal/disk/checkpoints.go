@@ -2,8 +2,8 @@ package disk
 
 import "github.com/entropy-fabric/entropy"
 
-// linkingStore is a [Store] in which a resumed job shares checkpoint files with the job that it
-// resumes. Store is exported, so it cannot gain the method.
+// linkingStore is a [Store] in which a resumed job shares checkpoint files with the job that it resumes. It is a
+// separate interface because adding a method to the exported Store would break its implementations.
 type linkingStore interface {
 	CheckpointFiles(id entropy.JobID) (map[uint64]int64, error)
 }
@@ -11,10 +11,11 @@ type linkingStore interface {
 // jobCheckpoints is the disk usage of one job's checkpoints.
 type jobCheckpoints struct {
 	files map[uint64]int64 // sizes by inode
-	other int64            // bytes that are not in files, such as those being uploaded
+	other int64            // bytes not listed in the map above, such as uploads in progress
 }
 
-// measureCheckpoints measures a job's checkpoints, updates c and returns their size. c counts a shared file once.
+// measureCheckpoints returns the size of a job's checkpoints, and updates the tenant's usage c. A file that several
+// jobs share counts only once in c.
 func (s *Service) measureCheckpoints(c *usage, id entropy.JobID) (size int64, err error) {
 	var now jobCheckpoints
 	if store, ok := s.cfg.Store.(linkingStore); ok {

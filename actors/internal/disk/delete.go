@@ -50,14 +50,14 @@ func (s *Service) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted en
 
 // deleteBatch deletes the files of finished jobs of one tenant, and returns how many still had them.
 func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, err error) {
-	s.cfg.Removal.Lock() // excludes a concurrent pin, and a retry that inherits checkpoints
+	s.cfg.Removal.Lock() // block new pins, and retries that would resume from these checkpoints
 	defer s.cfg.Removal.Unlock()
 	if err := s.nonePinned(jobs); err != nil {
 		return 0, err
 	}
 	content := make(map[string]int64)
 	for i, listed := range jobs {
-		j, err := s.cfg.Jobs.Journal.Job(ctx, listed.ID) // a listing has only one attempt
+		j, err := s.cfg.Jobs.Journal.Job(ctx, listed.ID) // reread the job, because a listing omits earlier attempts
 		if err != nil {
 			return 0, err
 		}
@@ -74,8 +74,8 @@ func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, 
 		}
 	}
 	hashes := slices.Collect(maps.Keys(content))
-	// Trashed content is kept while a job uses it. Trash it before the deletion, in case of a crash, and again
-	// afterward, in case a sweep found it still in use in between.
+	// Trash only schedules content for removal; a sweep spares content that a job still uses. Call it before the
+	// deletion is recorded, in case of a crash, and again afterward, in case a sweep spared the content in between.
 	if err := cmp.Or(s.cfg.Store.Trash(hashes), s.cfg.Store.ForgetUploads(jobs[0].TenantName(), hashes)); err != nil {
 		return 0, err
 	}

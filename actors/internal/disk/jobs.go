@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// freeRecord is how many bytes of a spec, and of a result, do not count. Ordinary jobs stay
+	// freeRecord is how many bytes of each spec and each result are exempt from the disk quota. Ordinary jobs stay
 	// below it, so that a tenant's history does not use up its quota.
 	freeRecord = 4 << 10
 	// freeLine is the number of bytes of each array member's input line that do not count.
@@ -52,7 +52,7 @@ func jobOrArray(id entropy.JobID, spec *entropy.JobSpec) entropy.JobID {
 type specCharge struct {
 	id     entropy.JobID
 	record int64
-	grows  bool             // a result may be journaled later, without counting toward the tenant's total
+	grows  bool             // it is an action, whose result will take more journal space later
 	inputs map[string]int64 // sizes by hash
 }
 
@@ -66,8 +66,8 @@ func (c *usage) addSpec(x *specCharge) {
 	}
 }
 
-// write converts the charge to a write for the quota check. If runs is set, the tenant must also have space left for
-// the job's results.
+// write converts the charge to a write for the quota check. If the runs argument is true, the charge is for a job that
+// will run, so the tenant must also have space left for the job's results.
 func (x *specCharge) write(runs bool, then func(*account)) write {
 	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0 || x.grows,
 		needs: func(c *usage) int64 {
@@ -80,8 +80,9 @@ func (x *specCharge) write(runs bool, then func(*account)) write {
 		then: func(a *account) error { then(a); return nil }}
 }
 
-// ChargeJob charges the spec and the inputs of a new job, once for all members of an array, and
-// the sum of their [LineSize]. Call done when the job is recorded or refused, whatever the error.
+// ChargeJob counts a new job's spec and inputs against its tenant's quota. For an array they count once, and the lines
+// argument adds the sum of the members' [LineSize]. Call done once the job is recorded or refused, even if ChargeJob
+// returns an error.
 func (s Manager) ChargeJob(ctx context.Context, id entropy.JobID, spec *entropy.JobSpec, lines int64) (done func(), err error) {
 	done = func() {}
 	if s.limits(rights.Tenant(spec)).none() {
@@ -177,8 +178,8 @@ func (s *Service) chargeMail(ctx context.Context, id entropy.JobID, size int64, 
 	return done, err
 }
 
-// JobChanged counts a committed result. A result is never refused: its job has already run.
-// JobChanged does not block.
+// JobChanged adds a job's newly committed result to its tenant's disk usage. A result is never refused: its job has
+// already run. JobChanged does not block.
 func (s Manager) JobChanged(before, j *entropy.Job) {
 	if n := resultSize(j); n > 0 && (before == nil || len(before.Result) == 0) && !s.limits(j.TenantName()).none() {
 		s.accounts.account(j.TenantName()).results.Add(n)

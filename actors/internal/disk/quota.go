@@ -30,7 +30,8 @@ type account struct {
 	staged map[entropy.AssignmentID]map[string]int64
 	// arriving counts the uploads under way, by hash.
 	arriving map[string]int
-	// attached is the attached output that is charged and not stored yet, in bytes.
+	// attached is the size in bytes of the output that arrived inline with completions, and is charged but not stored
+	// yet.
 	attached int64
 	// sending is the size in bytes of the messages and replies that are charged but not stored yet.
 	sending int64
@@ -76,11 +77,11 @@ func (q *accounts) expire(tenant string) {
 // write is something that a tenant is about to store.
 type write struct {
 	what  string               // describes the write in error messages
-	needs func(*usage) int64   // its bytes that are not counted yet
-	then  func(*account) error // counts it, once it is known to fit
+	needs func(*usage) int64   // returns how many bytes the write adds to the usage
+	then  func(*account) error // adds the write to the usage, once it is known to fit
 	// full makes the write fail when no space is left, even if the write needs none.
 	full bool
-	// newWork marks a job or a message. MaxStorage refuses only those, so that running jobs can finish.
+	// newWork is true for a new job or message. MaxStorage refuses only those, so that running jobs can finish.
 	newWork bool
 	// journaled marks data that stays in the journal until its job is pruned.
 	journaled bool
@@ -203,8 +204,8 @@ func (s *Service) outputGrowth(a entropy.AssignmentID, stream string, end int64)
 	return max(0, min(end, keptOutput)-s.cfg.LogSize(a, stream))
 }
 
-// ChargeAttached charges both streams that a completion carries, or neither. Unless it fails, call
-// done when they are stored or could not be.
+// ChargeAttached charges the stdout and stderr that a completion carries inline, either both or neither. If it
+// succeeds, call done after trying to store them.
 func (s Manager) ChargeAttached(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
 	var growth int64
 	done = func(bool) {}
@@ -221,7 +222,7 @@ func (s Manager) ChargeAttached(ctx context.Context, c *entropy.Completion) (don
 				a.Lock()
 				defer a.Unlock()
 				if a.attached -= growth; !stored {
-					a.count = nil // some of it may be stored
+					a.count = nil // measure again, because part of the output may have been stored
 				}
 			}
 			return nil
@@ -280,7 +281,8 @@ func (s Manager) Describe(ctx context.Context, uses map[string]entropy.TenantUse
 	return nil
 }
 
-// PolicyChanged discards the measurements of tenants whose limits changed: without a limit, writes are not charged.
+// PolicyChanged discards the measured usage of each tenant whose limits changed. The measurement may be stale, because
+// writes are not counted while a tenant has no limit.
 func (s Manager) PolicyChanged(before, after *entropy.Policy) {
 	for tenant, t := range after.Tenants {
 		if old := before.Tenants[tenant]; t.MaxDisk != old.MaxDisk || t.MaxStorage != old.MaxStorage {

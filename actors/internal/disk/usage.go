@@ -35,7 +35,8 @@ func (c *usage) total() int64 {
 // evade the limit by first declaring a smaller size for the same hash.
 func (c *usage) uncounted(hash string, size int64) int64 { return max(0, size-c.content[hash]) }
 
-// add counts content once, in the first category that uses it. An unused upload moves to that category.
+// add counts a blob in the usage category that part points to, such as c.Inputs. Each blob counts only once, in the
+// first category that uses it. A blob that was counted as an unused upload moves to the given category.
 func (c *usage) add(part *int64, hash string, size int64) {
 	if c.unused[hash] {
 		delete(c.unused, hash)
@@ -92,7 +93,8 @@ type measurement struct {
 	live map[entropy.AssignmentID]bool
 }
 
-// measure computes a tenant's disk usage. It removes the attempts that have ended from staged.
+// measure computes a tenant's disk usage. The staged map holds the artifacts that running attempts have uploaded;
+// measure deletes the entries of attempts that have ended.
 func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy.AssignmentID]map[string]int64) (*usage, error) {
 	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
 		specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
@@ -264,7 +266,7 @@ func (s Manager) UsedContent(ctx context.Context, tenant string) (map[string]int
 	if err != nil {
 		return nil, err
 	}
-	for hash := range count.unused { // an upload is counted before it has arrived
+	for hash := range count.unused { // omit unused uploads: they may have been announced but never sent
 		delete(count.content, hash)
 	}
 	return count.content, nil

@@ -38,15 +38,15 @@ func (k *Checker) Claimed(id entropy.WorkerID, incarnation, seq uint64, items []
 	return repeat
 }
 
-// given checks that a claim is granted nothing more after it was answered.
+// given checks that a worker's claim (request for jobs) gets no further assignment after it was answered.
 func (k *Checker) given(c claimKey, id entropy.AssignmentID) {
 	if answered := k.answers[c]; answered != nil && !slices.Contains(answered, id) {
 		k.fail(claimIdempotency, "claim (%s, %d, %d) was answered with %v and then granted %s", c.worker, c.incarnation, c.seq, answered, id)
 	}
 }
 
-// Completed checks the verdict that a worker gets on its completion: it is durable,
-// and a repeat gets the same. It reports whether there was a verdict before.
+// Completed checks the control plane's verdict on a worker's completion. The verdict must be in the journal, and a
+// repeated completion must get the same one. Completed reports whether this completion is such a repeat.
 func (k *Checker) Completed(by entropy.WorkerID, c *entropy.Completion, verdict entropy.Verdict) (repeat bool) {
 	if verdict != entropy.VerdictAccepted && verdict != entropy.VerdictSuperseded && verdict != entropy.VerdictRefused {
 		return false // not final

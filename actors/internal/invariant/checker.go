@@ -197,9 +197,9 @@ func (k *Checker) Record(entity string, record, spec []byte) {
 	}
 }
 
-// Final checks the journal at the end of a history: it has all events and all jobs, and each job's record equals the
-// replay and survives decoding. The stored function returns an entity's record and whether the entity exists. The
-// record is nil if the journal does not encode states.
+// Final checks the journal at the end of a simulation run. It must hold all events and all jobs. Each job's stored
+// record must equal the replay of its events, and be unchanged by decoding and encoding. The stored function returns an
+// entity's record and whether the entity exists. The record is nil if the journal does not encode states.
 func (k *Checker) Final(events uint64, stored func(entity string) (record, spec []byte, ok bool)) {
 	if events != k.seq {
 		k.fail(contiguity, "the journal has %d events, %d were written", events, k.seq)
@@ -229,8 +229,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// InTree reports whether a job is an actor or descends from one. Its worker leaves it to the
-// control plane to find a slot for it.
+// InTree reports whether a job is an actor or descends from one. Such jobs lend and borrow slots, so a worker does not
+// count them against its own slot limit.
 func (j *Job) InTree() bool { return j.Spec.Actor || j.Depth() > 0 }
 
 // Depth returns the number of the job's ancestors.

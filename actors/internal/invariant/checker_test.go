@@ -51,7 +51,7 @@ func (h *history) ack(by entropy.WorkerID) {
 	h.event(entropy.JobStarted, entropy.JobAttrs{AssignmentID: "a1", WorkerID: by})
 }
 
-// The mutants of the simulator and the harness exercise most checks. This test covers the faults that no mutant injects.
+// The bugs that the simulator and the harness inject exercise most checks. This test covers the remaining faults.
 func TestPlantedFaults(t *testing.T) {
 	result := &entropy.Completion{JobID: "j1", AssignmentID: "a1"}
 	for _, c := range []struct {

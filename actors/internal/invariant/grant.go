@@ -5,7 +5,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
-// granted checks that a job may start without an ACK.
+// granted checks a job that was assigned as a grant, which lets the worker start it without an ACK. Only some kinds of
+// job may be assigned that way.
 func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 	k.conf.Reached(tally.Granted)
 	j.Live.Granted, k.Worker(a.WorkerID).granted = true, true
@@ -16,7 +17,8 @@ func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 	}
 }
 
-// returned records that a worker returned a grant, or a held job's first assignment. Neither counts as an attempt.
+// returned records that a worker gave back a job without starting it. The assignment must be a grant (one that may
+// start without an ACK) or a held job's first. Neither counts as an attempt.
 func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
 	m := j.assignment(d.Attrs.AssignmentID)
 	if m == nil || !m.Granted && j.Fold.Attempt != 1 || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
@@ -41,7 +43,8 @@ func (k *Checker) lostGrant(j *Job, a *entropy.JobAttrs) {
 	j.lastAcked, j.Live = j.Live, nil
 }
 
-// Withdrawn notes that a cancel or hold of a job was answered. Its grant must not start afterward.
+// Withdrawn records that the control plane has confirmed a cancel or hold of the job. From then on, no worker may start
+// the job, even if it was allowed to start it without an ACK.
 func (k *Checker) Withdrawn(j *Job) {
 	if j.Live != nil {
 		j.Live.withdrawn = true
@@ -60,8 +63,8 @@ func (k *Checker) grantStarts(r *Run, m *Assignment) {
 	}
 }
 
-// Planned returns the unfinished runs, except those whose lease has ever ended. The planner may have reassigned
-// the capacity of those.
+// Planned returns the unfinished runs that have held their lease without interruption. Only those must fit their
+// workers, because the planner may give a run's capacity to another job once its lease ends.
 func (k *Checker) Planned() (runs []*Run) {
 	for _, r := range k.runs {
 		if m := k.Job(r.Assignment.JobID).Live; !r.Over() && m != nil && m.ID == r.Assignment.AssignmentID && !m.reattached {
@@ -71,7 +74,8 @@ func (k *Checker) Planned() (runs []*Run) {
 	return runs
 }
 
-// runsFit checks the slots and resources of a worker with grants, whose leases may exceed them.
+// runsFit checks that the jobs actually running on a worker fit its slots and resources. It is used for workers that
+// queue jobs locally (grants), because those hold more leases than they can run at once.
 func (k *Checker) runsFit(w *entropy.Worker) {
 	slots, used := 0, entropy.Resources{}
 	for _, r := range k.Planned() {

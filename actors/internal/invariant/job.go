@@ -232,8 +232,9 @@ func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
 	j.Live = nil
 }
 
-// mayReturn checks that an assignment may come back after its lease has ended, and returns it. It also ends a
-// successor that was not ACKed.
+// mayReturn checks that an assignment whose lease has ended may still be reattached or deliver a result, and returns
+// the assignment. Unless that result is a late failure, it also ends any newer assignment, which cannot have been
+// ACKed.
 func (k *Checker) mayReturn(j *Job, id entropy.AssignmentID, how string) *Assignment {
 	m := j.assignment(id)
 	switch {

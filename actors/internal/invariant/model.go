@@ -9,12 +9,12 @@ import (
 // Job is the checker's model of a job. Callers may read it, but not modify it.
 type Job struct {
 	ID          entropy.JobID
-	Index       int // in [Checker.Jobs], for callers that keep data per job
+	Index       int // position in [Checker.Jobs], for callers that keep data per job
 	Version     uint64
 	Submitted   bool
 	Spec        entropy.JobSpec
 	Fold        *entropy.Job  // the journal's events, replayed by the real Apply
-	Assignments []*Assignment // one per attempt or returned grant, oldest first
+	Assignments []*Assignment // oldest first, including those given back unstarted
 	Live        *Assignment   // the one that holds the lease, or nil
 	CancelAsked bool
 	Held        bool
@@ -22,7 +22,7 @@ type Job struct {
 
 	lastAcked *Assignment
 	acks      int
-	returns   int // number of returned grants
+	returns   int // number of assignments given back unstarted, which are not attempts
 }
 
 // Assignment is the checker's model of an assignment. An attempt of a multi-node job
@@ -33,7 +33,7 @@ type Assignment struct {
 	Acked   bool // in a multi-node attempt, set only on the first member
 	Decided bool // the journal has a verdict on its completion
 	Ended   bool // the journal has the end of this member
-	Vacated bool // its worker has reused its capacity for a job that was claimed ahead
+	Vacated bool // its worker has reused its capacity for a prefetched job
 	Granted bool // it may start without an ACK
 
 	reattached bool
@@ -55,7 +55,7 @@ type Worker struct {
 	Fold        *entropy.Worker // the journal's events, replayed by the real Apply
 
 	version uint64
-	granted bool // it has had a grant
+	granted bool // it has received a job that may start without an ACK
 }
 
 // Job returns the model of a job, and adds an empty one if the ID is new.

@@ -50,7 +50,7 @@ func (dir *Directory) Find(ctx context.Context, id entropy.JobID) (*entropy.Job,
 	if m, err := dir.UnmadeMember(ctx, id); m != nil || err != nil {
 		return m, err
 	}
-	return dir.Journal.Job(ctx, id) // the feeder may have made it meanwhile
+	return dir.Journal.Job(ctx, id) // look again: the member may have been created since the first lookup
 }
 
 // FindJob is Find, but refuses an array. Call it before a command, so that an unknown ID starts no actor.
@@ -100,7 +100,8 @@ func Await(ctx context.Context, q es.Question) (*job.Outcome, error) {
 	return v.(*job.Outcome), nil
 }
 
-// MayAccept calls [entropy.Job.MayAccept] for the calling worker.
+// MayAccept returns nil if the calling worker's artifacts and logs for an assignment are still worth storing; see
+// [entropy.Job.MayAccept].
 func (dir *Directory) MayAccept(ctx context.Context, id entropy.JobID, a entropy.AssignmentID) error {
 	if err := entropy.ValidateID("job id", string(id)); err != nil {
 		return err

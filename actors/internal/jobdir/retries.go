@@ -13,7 +13,8 @@ import (
 // A retry of an array is a new array, and a retry of a member is a new job. Both carry
 // entropy.LabelRetryOf, by which the original array finds them.
 
-// RetriesOf returns all jobs that retry members of an array, or of the array that it retries.
+// RetriesOf returns all jobs that retry members of the given array. If that array is itself a retry, it returns those
+// of the original array.
 func (dir *Directory) RetriesOf(ctx context.Context, whole *entropy.Job) (all []*entropy.Job, err error) {
 	all, err = pages.Collect(pages.Jobs(ctx, dir.Journal.Jobs, whole.RetriesFilter()))
 	return append(all, dir.planned[whole.OriginalArray()]...), err
@@ -76,8 +77,9 @@ func (dir *Directory) AddRetries(ctx context.Context, whole *entropy.Job) error 
 	return nil
 }
 
-// FollowDependencies makes a submission depend on the retries of an array instead of the members that they
-// replace. known caches the lookups within one call.
+// FollowDependencies rewrites a submission's dependencies on arrays whose failed members have been retried. The
+// submission then waits for those retries, instead of failing because of the original members. The known map caches
+// lookups across the submissions of one call.
 func (dir *Directory) FollowDependencies(ctx context.Context, sub *entropy.Submission, known map[entropy.JobID][]entropy.Dependency) error {
 	spec := &sub.Spec
 	if len(spec.After) == 0 {
@@ -127,8 +129,9 @@ func extends(followed, asked []entropy.Dependency) bool {
 		!slices.ContainsFunc(followed[len(asked):], func(d entropy.Dependency) bool { return d.RetryOf == "" })
 }
 
-// standIns returns the jobs that must succeed for an array to succeed through its retries. It
-// returns none if the array has no retries or, unless partial, if a failed member has none.
+// standIns returns the jobs that must succeed for an array with retried members to count as successful. It returns none
+// if no member was retried. Unless the partial argument is true, it also returns none if some failed member was not
+// retried.
 func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bool) (deps []entropy.Dependency, err error) {
 	a, t, err := dir.Tally(ctx, id)
 	if err != nil || a == nil {
@@ -161,7 +164,7 @@ func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bo
 	if partial || t.State().Terminal() {
 		return deps, nil
 	}
-	// The members that were open when the array was tallied must succeed too.
+	// The array is still running, so its unfinished members must succeed too.
 	others, err := dir.Members(ctx, id, nil)
 	for _, j := range others {
 		if j.State != entropy.Succeeded && !slices.ContainsFunc(members, func(m Member) bool { return m.Original.ID == j.ID }) {
@@ -171,8 +174,8 @@ func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bo
 	return deps, err
 }
 
-// ToRetry returns the members of an array that a retry should run again, each paired with its current run. next is the
-// ID of the new array.
+// ToRetry returns the members of an array that a retry should run again, each paired with its latest retry, if any. The
+// next argument is the ID of the new array.
 func (dir *Directory) ToRetry(ctx context.Context, whole *entropy.Job, next entropy.JobID, states []entropy.State) ([]Member, error) {
 	originals, err := dir.Members(ctx, whole.ID, states)
 	if err != nil {

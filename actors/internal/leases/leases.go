@@ -1,8 +1,9 @@
 // Package leases extends the leases of multi-node jobs across a graceful shutdown of the control plane.
 //
-// An extension counts as a renewal in the future. A worker may rely on it as soon as it is notified, so it is
-// saved first, and ends early only when the worker confirms that it has given it up. All times are readings of
-// the fleet.Listening clock.
+// An extension is stored as a lease renewal that is dated in the future. A worker may rely on the extension as soon as
+// it learns of it. The extension is therefore saved before the worker is told, and ends early only when the worker
+// confirms that it has given it up. All times are readings of the fleet.Listening clock, which stops while the control
+// plane is down.
 package leases
 
 import (
@@ -68,7 +69,8 @@ func (e *Extensions) All() map[entropy.AssignmentID]time.Duration {
 	return maps.Clone(e.renewed)
 }
 
-// Offer lets the next heartbeat of each member extend its lease, so that a dead host gets no extension.
+// Offer makes an extension available to each running member of j. The lease is extended only when the member's next
+// heartbeat arrives, so that a dead host gets no extension.
 func (e *Extensions) Offer(j *entropy.Job) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -99,8 +101,9 @@ func (e *Extensions) Grant(w entropy.WorkerID, held []entropy.Held, now time.Dur
 	return granted
 }
 
-// Withdraw ends the extensions that a worker has given up, and returns a length of 0 for those that it
-// still has. Once a stop is announced it does nothing, because a heartbeat may be older than a new extension.
+// Withdraw is called for each heartbeat, and ends the extensions that the worker has given up after a restart. It
+// returns the worker's remaining extensions with a length of 0, which asks the worker to give those up too. Once
+// another stop is announced it does nothing, because the heartbeat may be older than a new extension.
 func (e *Extensions) Withdraw(w entropy.WorkerID, h *entropy.Heartbeat) map[entropy.AssignmentID]entropy.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -122,14 +125,14 @@ func (e *Extensions) Withdraw(w entropy.WorkerID, h *entropy.Heartbeat) map[entr
 	return rest
 }
 
-// Told closes the offers to a worker once it has been notified.
+// Told records that a worker has been notified of its lease extensions, and removes its pending offers.
 func (e *Extensions) Told(w entropy.WorkerID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	maps.DeleteFunc(e.offers, func(_ entropy.AssignmentID, o offer) bool { return o.worker == w })
 }
 
-// Untold returns the workers that have open offers, sorted.
+// Untold returns the sorted IDs of the workers that have not been notified of their lease extensions yet.
 func (e *Extensions) Untold() (workers []entropy.WorkerID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// Of returns the name of a batch job's lock, normally its ID. Singletons with the same name share a lock, and so
-// do the members of an array that runs one at a time.
+// Of returns the name of a batch job's lock, normally its ID. Jobs with --dependency=singleton and the same name share
+// a lock, and so do the members of an array that runs one at a time.
 func Of(id entropy.JobID, s *entropy.JobSpec) string {
 	switch {
 	case slurm.IsSingleton(s.Batch.Variables):

@@ -98,7 +98,7 @@ func (x *EndIndex) with(ctx context.Context, actor *entropy.Job, f func(*endList
 		}
 		l.ends = slices.Clone(l.ends) // a concurrent load may already have returned the slice
 		for _, e := range stored {
-			if !x.Open(actor.ID, e.id) { // otherwise Follow will add it, possibly after earlier ones
+			if !x.Open(actor.ID, e.id) { // leave the others to Follow, which adds them in commit order
 				l.add(e)
 			}
 		}
@@ -141,7 +141,8 @@ func (x *EndIndex) after(ctx context.Context, actor *entropy.Job, seq uint64) (e
 	return ends, err
 }
 
-// Waking returns the position of the latest end of a direct child after seq, or 0 if there is none.
+// Waking returns the journal position at which a direct child of a sleeping actor job last ended. It returns 0 if none
+// has ended after position seq.
 func (x *EndIndex) Waking(ctx context.Context, sleeper *entropy.Job, seq uint64) (uint64, error) {
 	ends, err := x.after(ctx, sleeper, seq)
 	for _, e := range slices.Backward(ends) {

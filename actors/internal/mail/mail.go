@@ -113,8 +113,9 @@ func (s *Service) decode(ctx context.Context, id entropy.JobID, raw *entropy.Eve
 // keySkew is the clock skew allowed between a message's timestamp and the time embedded in its generated key.
 const keySkew = 10 * time.Minute
 
-// setKey gives a message its key. An actor's delayed message is claimed like a child, so that a
-// replay sets no second timer. It returns that claim, if any.
+// setKey sets the deduplication key of a message. If an actor job sends a delayed message (a timer), setKey first
+// matches it with the timers of earlier attempts, so that a retry of the job does not set it twice. It returns the
+// result of that match; see package claims.
 func (s *Service) setKey(ctx context.Context, put *entropy.PutMail, to entropy.JobID, key string, skipped int) (timer claims.Named, _ error) {
 	who, made := entropy.PrincipalFrom(ctx), childkey.Generated(key)
 	if put.Delay > 0 && who.Role == entropy.RoleJob && key != "" {
@@ -156,14 +157,15 @@ func (s *Service) Send(ctx context.Context, to entropy.JobID, m entropy.Outgoing
 	return s.send(ctx, to, m.Key, put, 0)
 }
 
-// hasReceived reports whether an actor's running attempt has confirmed a message.
+// hasReceived reports whether an actor job is known to have received the message with the given number.
 func (s *Service) hasReceived(ctx context.Context, id entropy.JobID, number uint64) (bool, error) {
 	j, err := s.cfg.Jobs.FindJob(ctx, id)
 	return err == nil && number <= max(j.ActorRecord().Read, j.ActorRecord().Through), err
 }
 
-// send stores a message. When an actor sets a timer for itself, send skips identical timers of earlier attempts
-// that the actor has already received, because the call cannot be a replay of those.
+// send stores a message. A delayed message that an actor job sends to itself normally counts as a duplicate of an
+// identical one from an earlier attempt. But if the job has already received that one, it must be setting a new timer.
+// In that case send calls itself to try the next match; the skipped argument counts those calls.
 func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m entropy.PutMail, skipped int) (entropy.Sent, error) {
 	put := m
 	timer, err := s.setKey(ctx, &put, to, key, skipped)
@@ -185,7 +187,7 @@ func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m entr
 			return s.send(ctx, to, key, m, skipped+1)
 		}
 	}
-	if timer.Inherited { // its body may vary between attempts
+	if timer.Inherited { // do not compare the bodies, which may differ between attempts
 		return entropy.Sent{Number: repeated.Number}, nil
 	}
 	if err = s.checkRepeat(ctx, to, repeated, key, put.Body); err != nil && timer.Name != "" {
@@ -223,8 +225,8 @@ func (s *Service) put(ctx context.Context, to entropy.JobID, m entropy.PutMail) 
 	return v, err
 }
 
-// mayBeStored reports whether a mailbox's answer means a new event. If the caller gave up waiting,
-// the event may still be written.
+// mayBeStored reports whether a mailbox command may have written a new event, given its answer and error. If the caller
+// gave up waiting, the event may still be written.
 func mayBeStored(ctx context.Context, answer any, err error) bool {
 	if err != nil {
 		return ctx.Err() != nil

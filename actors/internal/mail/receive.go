@@ -16,7 +16,7 @@ import (
 func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entropy.MailPage, err error) {
 	find, keys := &job.FindMail{After: q.After, Limit: max(1, min(cmp.Or(q.Limit, defaultMailPage), entropy.MaxBatch))}, []string{Key(q.JobID)}
 	who := entropy.PrincipalFrom(ctx)
-	if who.Role == entropy.RoleJob && q.After != nil { // without this, the messages may be reported as unread
+	if who.Role == entropy.RoleJob && q.After != nil { // record how far the job has read, so that these are not reported as unread
 		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: entropy.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
 	}
 	if q.Confirm {
@@ -71,8 +71,8 @@ func timeoutOf(j *entropy.Job, q entropy.MailQuery, page *entropy.MailPage) *ent
 	return at
 }
 
-// replay truncates a page at the point where an earlier attempt timed out. It returns that timeout if no message
-// precedes it.
+// replay makes a receive time out where the same receive did in an earlier attempt. It removes from the page the
+// messages that arrived after that timeout. If none is left, it returns the timeout.
 func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID,
 	q entropy.MailQuery, page *entropy.MailPage,
 ) (*entropy.ReceiveTimeout, error) {
@@ -85,13 +85,14 @@ func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.As
 	case r.Timeout == nil:
 	case r.Timeout.Childless:
 		page.Children = 0
-	default: // if the query depends on children, at least one was unfinished at that time
+	default: // report an unfinished child, so that the client sees a timeout and not the end of its children
 		page.TimedOut, page.Children = true, max(page.Children, 1)
 	}
 	return r.Timeout, err
 }
 
-// checkEnd rejects a cursor that points to a child's end lost in a restore, because new ends may precede it.
+// checkEnd validates seq, the journal position of the last child termination that an actor job has received. It returns
+// an error if a restore has lost that event. Children may then end at lower positions, and the job would miss them.
 func (s *Service) checkEnd(ctx context.Context, actor *entropy.Job, seq uint64) error {
 	if seq == 0 || !s.outlivedRestore(actor) {
 		return nil
@@ -103,8 +104,9 @@ func (s *Service) checkEnd(ctx context.Context, actor *entropy.Job, seq uint64) 
 	return err
 }
 
-// deliver returns the items of history that an attempt may receive. After a failure, a stateful actor gets one
-// item at a time and each delivery is journaled, so that another failure identifies the message being handled.
+// deliver returns the messages and child termination notices from history that an attempt may receive now. Once a
+// stateful actor job has failed, it gets one at a time, and each delivery is journaled. If it fails again, the journal
+// shows which message it was handling.
 func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.AssignmentID, history []entropy.Mail) ([]entropy.Mail, error) {
 	a := j.ActorRecord()
 	if err := j.CheckAttempt(attempt); err != nil || j.Failures == 0 || !a.Stateful || a.Stale {
@@ -118,8 +120,9 @@ func (s *Service) deliver(ctx context.Context, j *entropy.Job, attempt entropy.A
 	return history, err
 }
 
-// history returns an actor's next messages and children's ends, merged in journal order. The source of the
-// page's last item is always read before the other source, so no earlier item can be missing.
+// history returns an actor job's next messages and child termination notices, merged in journal order. The two are read
+// separately while commits continue. To leave no gap, it reads the notices before the messages and, if there are
+// messages, again afterward.
 func (s *Service) history(ctx context.Context, id entropy.JobID, find *job.FindMail, ends func() ([]end, error)) (*entropy.Job, []entropy.Mail, error) {
 	ended, err := ends()
 	if err != nil {
@@ -164,7 +167,7 @@ func (s *Service) Ends(ctx context.Context, id entropy.JobID, q entropy.EndQuery
 	if err != nil {
 		return page, err
 	}
-	if s.outlivedRestore(actor) { // the client then waits by ID
+	if s.outlivedRestore(actor) { // on this error, the client falls back to waiting for each child by ID
 		return page, entropy.Errorf(entropy.CodeNotFound, "job %s has lost its place among its children's ends in a restore or promotion", id)
 	}
 	if len(q.IDs) > 0 {

@@ -61,8 +61,9 @@ func (s *Service) SaveState(ctx context.Context, id entropy.JobID, state entropy
 	return err
 }
 
-// planSleep sets the position after which a child's end wakes the actor. For an actor that does not receive
-// ends, that is when it last woke, because it may have checked its children at any time since.
+// planSleep sets save.WakeAfter: a child that ends after this journal position wakes the sleeping actor job. Normally
+// it is the position of the last termination notice that the job has received. If the job does not receive such
+// notices, it is where the job last woke, because the job may have checked its children at any time since.
 func (s *Service) planSleep(ctx context.Context, id entropy.JobID, save *claims.Save, receivesEnds bool) error {
 	j, err := s.actor(ctx, id)
 	if err != nil {

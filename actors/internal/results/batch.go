@@ -18,7 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
-// The losing versions of conflicting files are kept in a job's directory, up to these limits.
+// When versions of a file conflict, those that are not used are kept under other paths in the job's directory, up to
+// these limits.
 const (
 	maxAsideFiles = 1000
 	maxAsideBytes = 256 << 20
@@ -30,7 +31,7 @@ type directory struct {
 	job     *entropy.Job
 	merge   shipped.Merge
 	start   shipped.Start
-	earlier []string // the hashes of the projects that the user shipped with its dependencies
+	earlier []string // hashes of the directory snapshots that were uploaded with the job's dependencies
 }
 
 // batchResults returns the files of an earlier attempt of a batch job, or else those of its dependencies.
@@ -63,7 +64,7 @@ func (d *directory) load(ctx context.Context) (err error) {
 	if saved != nil {
 		err = d.merge.AddAttempt(ctx, d.job, saved)
 	} else {
-		d.merge.Skip(d.job.Parent()) // the parent's files are already in the project, unless it is a dependency
+		d.merge.Skip(d.job.Parent()) // the job's snapshot has its parent's files; merge them only if it is a dependency
 		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx, d.job))
 	}
 	if err != nil {
@@ -80,7 +81,7 @@ func (d *directory) load(ctx context.Context) (err error) {
 }
 
 func (d *directory) addDependencies(ctx context.Context) error {
-	var unseen *entropy.Job // a job that changed the submitter's directory after it was shipped
+	var unseen *entropy.Job // a dependency that changed the submitter's directory after this job's snapshot was taken
 	for _, dependency := range shipped.Dependencies(&d.job.Spec) {
 		jobs, err := d.Jobs(ctx, dependency)
 		if err != nil {
@@ -131,7 +132,8 @@ func (d *directory) reportRetries(ctx context.Context, dependency entropy.Depend
 	return err
 }
 
-// addRetried adds the files of the job that j retries, as they would be present in a shared directory.
+// addRetried adds the files that were written by the job that j retries. A retry in a shared directory would find them,
+// so a retry in a copy gets them too.
 func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
 	if j.Spec.RetryOf == "" {
 		return nil
@@ -182,8 +184,9 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 	}
 }
 
-// yieldToProject drops earlier jobs' changes to files that the submitter has also changed. Changes that the
-// project already contains are kept, to preserve their history and modification times.
+// yieldToProject gives precedence to the project, the snapshot of the submitter's directory. It drops earlier jobs'
+// changes to files that the submitter has also changed. Changes that the project already contains are kept, to preserve
+// their history and modification times.
 func (d *directory) yieldToProject() error {
 	manifest, err := tree.Stored(d.store, d.job.Spec.Project.SHA256)
 	if err != nil {
@@ -234,7 +237,7 @@ func (d *directory) reportDeleted(project shipped.Index) {
 		if sum == d.job.Spec.Project.SHA256 {
 			continue
 		}
-		if manifest, err := tree.Stored(d.store, sum); err == nil { // the job can run without it
+		if manifest, err := tree.Stored(d.store, sum); err == nil { // ignore errors: the manifest is needed only for this warning
 			earlier.AddTree(manifest)
 		}
 	}
@@ -251,8 +254,8 @@ func (d *directory) reportDeleted(project shipped.Index) {
 	}
 }
 
-// reportUnseen reports a conflict for earlier jobs' files that the project overrides although the submitter may
-// not have seen them.
+// reportUnseen reports a conflict for files of earlier jobs that the submitter's own versions replace. The submitter
+// may never have seen the jobs' versions, so those are kept under other paths.
 func (d *directory) reportUnseen(files []shipped.Entry) {
 	if len(files) == 0 {
 		return
@@ -276,7 +279,7 @@ func (d *directory) Jobs(ctx context.Context, dependency entropy.Dependency) (jo
 	for i := 0; i < len(sources) && err == nil; i++ {
 		j := sources[i].job
 		if j.State != entropy.Succeeded {
-			j, err = d.jobs.Find(ctx, j.ID) // a listing has only one attempt
+			j, err = d.jobs.Find(ctx, j.ID) // reread the job, because a listing omits earlier attempts
 		}
 		jobs = append(jobs, j)
 	}

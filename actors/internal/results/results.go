@@ -98,7 +98,8 @@ func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.De
 		if source, err = s.jobs.Find(ctx, original); err != nil {
 			return nil, err
 		}
-		// Earlier releases let anybody set the label, and a newer array may have the ID of the pruned original.
+		// Verify the original array. Earlier releases let any user set the label that points to it, and a newer array
+		// may have taken its ID after it was pruned.
 		if source.Array == nil || source.TenantName() != tenant || rights.Newer(source, retry) {
 			return nil, gone(d.Job)
 		}

@@ -89,8 +89,8 @@ func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.
 	return page.Jobs[0].ID, nil
 }
 
-// unfinishedAction returns an action of a schedule that has not ended, or "". The schedule is
-// the principal of its timed actions, and the correlation ID of those that were fired by hand.
+// unfinishedAction returns an action of a schedule that has not ended, or "". An action that fired automatically has
+// the schedule as its principal. One that was fired manually has it as its correlation ID.
 func (p cronPort) unfinishedAction(ctx context.Context, schedule string) (entropy.JobID, error) {
 	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
 	for a, err := range pages.Actions(ctx, p.s.cfg.Actions.Actions, f) {

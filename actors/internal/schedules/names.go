@@ -17,7 +17,8 @@ func noSchedule(name string) error {
 	return entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", name).WithHint("list schedules with entropy schedule ls")
 }
 
-// unchanged reports whether current is still the schedule that was looked up, and not deleted.
+// unchanged reports whether the two arguments are states of the same schedule: it has not been deleted, or deleted and
+// recreated, since it was looked up.
 func unchanged(current, found *entropy.Schedule) bool {
 	return current != nil && !current.Deleted && current.Born == found.Born
 }

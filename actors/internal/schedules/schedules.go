@@ -68,7 +68,8 @@ func (s Manager) ClockChanged() { s.cron.Tell(cron.Look{}) }
 // Stop stops the cron actor.
 func (s Manager) Stop(host *es.System) { host.Stop(s.cron) }
 
-// changeSchedule asks the cron actor to change the schedule with an entity name, once per operation.
+// changeSchedule asks the cron actor to change the schedule that the journal stores under name. Repeating an operation
+// changes nothing.
 func (s *Service) changeSchedule(ctx context.Context, name, verb string, op entropy.Operation,
 	decide func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error)) (entropy.ScheduleInfo, error) {
 	record, done, err := s.cfg.Operations.Lookup(ctx, op, verb, entropy.Entity(entropy.KindSchedule, name))

@@ -1,4 +1,5 @@
-// Package simgrant implements the grant queue of a simulated worker, for the simulator and the harness.
+// Package simgrant implements the grant queue of a simulated worker, for the simulator and the harness. A grant is an
+// assignment that the worker queues locally and may start without an ACK.
 //
 // It follows only the rules of [entropy.Grant]. A real worker also returns grants early and counts its own
 // slots, which would hide bugs in the control plane.
@@ -12,10 +13,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Queue holds a worker's grants. The zero value is empty. It survives the agent, but not a reboot.
+// Queue holds a worker's grants. The zero value is empty. A queue survives a restart of the worker's agent process, but
+// not a reboot.
 type Queue struct {
 	waiting []grant
-	slots   map[uint32]int // by pool
+	slots   map[uint32]int // how many grants may run at once, by Grant.Pool
 	started []*entropy.Assignment
 }
 
@@ -25,7 +27,8 @@ type grant struct {
 	startBy time.Duration
 }
 
-// Add queues the grants among a claim's assignments and returns the rest. sent is when the claim was first sent.
+// Add takes the assignments that answered a claim (request for jobs). It queues those that are grants and returns the
+// rest. The sent argument is when the claim was first sent.
 func (q *Queue) Add(as []entropy.Assignment, claim uint64, sent time.Duration) (others []entropy.Assignment) {
 	slots := map[uint32]int{}
 	for _, a := range as {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// The hard states that both the simulator and the harness count. Each has more of
-// its own, and its own list of those that a run must reach.
+// These are the rare states that both the simulator and the harness count. Each of the two defines further states, and
+// lists those that its runs must reach.
 const (
 	StaleRefused       = "stale completion refused"
 	LateAccepted       = "late result accepted"
@@ -46,7 +46,7 @@ const (
 	ResultLostUnsynced = "result lost before it was on disk"
 )
 
-// The hard states that the invariant checker counts, and only the simulator requires.
+// The invariant checker counts these rare states. Only the simulator requires its runs to reach them.
 const (
 	RetriesFull       = "limit of retries reached"
 	MemberLost        = "member lost while others ran"
@@ -54,13 +54,13 @@ const (
 	FewerHosts        = "job started on fewer hosts than it wants"
 )
 
-// The hard states of histories in which workers claim ahead.
+// These rare states occur when workers prefetch jobs ("claim ahead").
 const (
 	StartedAhead = "job started that was claimed ahead"
 	RefusedAhead = "job that was claimed ahead was not the one to start"
 )
 
-// The hard states of histories in which workers take grants.
+// These rare states occur when workers take grants, which are jobs that they queue locally and start without an ACK.
 const (
 	Granted           = "job granted"
 	GrantReturned     = "grant returned"

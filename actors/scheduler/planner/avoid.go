@@ -8,20 +8,21 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// This file keeps jobs away from workers that could run them but should not: a worker that the job has failed on, and
-// one that is braked (brakes.go) or slow at its work. These preferences are ignored when there is no other worker, so
-// they never block a job forever.
+// This file keeps a job away from workers that could run it but should not: those that it has failed on, those on which
+// similar jobs keep failing (brakes.go), and those that run similar jobs slowly. These preferences are ignored when
+// there is no other worker, so they never block a job forever.
 
 const (
 	// RetryWait is how long a retry waits for a worker that it has not failed on.
 	RetryWait = 30 * time.Second
 	// LongestWait is the longest that a job waits for a preferred worker that is busy.
 	LongestWait = 6 * time.Hour
-	// restartWait is how long an actor's last attempt waits for a preferred worker that is lost or has left.
+	// restartWait is how long the last attempt of an actor job waits for a disconnected worker to return, before it
+	// runs on the worker that it has already failed on.
 	restartWait = 10 * time.Minute
 )
 
-// Hurdle codes for jobs that are kept away from a worker.
+// These codes explain why a job is kept away from a worker that has room for it.
 const (
 	OtherWorker = "other_worker" // a retry waits for a worker that it has not failed on
 	Quarantined = "quarantined"  // the free worker is quarantined for its tenant
@@ -37,7 +38,8 @@ func workOf(s *entropy.JobSpec) string {
 	return s.Name
 }
 
-// withheld returns the code of the reason why a worker should not get an entry now, or "".
+// withheld returns why worker n should not get the queued job e now, as a code such as OtherWorker. It returns "" if
+// there is no such reason.
 func (p *Planner) withheld(n *node, e entry, now time.Time) string {
 	g := e.group
 	switch {
@@ -66,7 +68,7 @@ func (p *Planner) withholds(n *node, g *group, now time.Time) bool {
 	return true
 }
 
-// eligible reports whether a worker is schedulable, can run a group's jobs, and has no brake for them.
+// eligible reports whether a worker is schedulable, can run a group's jobs, and is not suspected of making them fail.
 func (n *node) eligible(g *group) bool {
 	return n.worker.Schedulable() && n.able.has(g.index) && n.suspicion(g) == nil
 }
@@ -88,8 +90,9 @@ func needsSecondWorker(j *entropy.Job) bool {
 	return j.ActorRecord().Stateful && j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts) && len(j.FailedOn()) == 1
 }
 
-// prefersOther reports whether a retry still waits for a worker that it has not failed on. It waits longer if this
-// worker fails everything while another one runs jobs of the same name or array, or if needsSecondWorker holds.
+// prefersOther reports whether the retry e, having failed on worker n, should keep waiting for another worker. It
+// normally waits for RetryWait. It waits up to LongestWait in two cases: needsSecondWorker is true for it, or similar
+// jobs keep failing on n while another worker is running jobs of the same name or array.
 func (p *Planner) prefersOther(n *node, e entry) bool {
 	g := e.group
 	if !slices.Contains(g.failedOn, n.worker.ID) {
@@ -116,9 +119,10 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	})
 }
 
-// prefersOtherHosts is prefersOther for a multi-node job, whose failures trigger no brake. The job waits only if
-// avoiding the workers that it failed on costs it no members. It waits longer while the other workers run jobs with the
-// same work key or have room for it now.
+// prefersOtherHosts is prefersOther for a multi-node job. It ignores whether jobs keep failing on the avoided worker,
+// because failures of multi-node jobs are not tracked that way. The job waits only if the other workers can run as many
+// of its members as the whole fleet. It waits beyond RetryWait only if those workers have room for it now, or are
+// running jobs of the same name or array.
 func (p *Planner) prefersOtherHosts(e entry, waited float64) bool {
 	g, all := e.group, p.candidates(e.group)
 	others := slices.DeleteFunc(slices.Clone(all), func(o *node) bool { return !o.eligible(g) || slices.Contains(g.failedOn, o.worker.ID) })
@@ -136,7 +140,8 @@ func (p *Planner) prefersOtherHosts(e entry, waited float64) bool {
 	return len(seated(g.seat(hosts, members))) == members
 }
 
-// running counts a tenant's leases on a worker that have the given work key or are younger than age.
+// running counts the tenant's jobs on the worker that have the given name or array ID (see workOf), or whose lease is
+// younger than age.
 func (n *node) running(t *tenant, work string, age time.Duration, now time.Time) (leases int) {
 	for _, l := range n.leases {
 		if l.tenant == t && (work != "" && l.work == work || age > 0 && now.Sub(l.since) < age) {
@@ -146,9 +151,9 @@ func (n *node) running(t *tenant, work string, age time.Duration, now time.Time)
 	return leases
 }
 
-// tooSlow reports whether faster workers would finish all of a group's queued jobs before a slow
-// worker finishes one. They need about queued ÷ slots rounds, plus half a round for the jobs that
-// they run now. Slots that other long jobs hold do not count.
+// tooSlow reports whether faster workers would finish all of a group's queued jobs before a slow worker finishes one.
+// Measured in normal run times, the faster workers need about (queued jobs ÷ their slots), plus a half for the jobs
+// that they are running now. Slots that other long jobs hold do not count.
 func (p *Planner) tooSlow(n *node, e entry, now time.Time) bool {
 	g := e.group
 	r := p.slowFor(n, g)

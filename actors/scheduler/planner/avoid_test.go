@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// yard is a planner with workers of one slot, and real jobs.
+// yard is a test fixture for a planner. Its workers have one slot each, and its jobs run through the real state
+// machine.
 type yard struct {
 	*testing.T
 	*planner.Planner
@@ -34,7 +35,8 @@ func (y *yard) restrict(w entropy.WorkerID, r entropy.Restriction) {
 	y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 2, Restrictions: []entropy.Restriction{r}})
 }
 
-// suspect puts an advisory brake on a worker, as happens when remedies are disabled.
+// suspect marks a worker as one on which jobs keep failing, without keeping new jobs off it. The control plane does
+// that when automatic remedies are disabled.
 func (y *yard) suspect(w entropy.WorkerID) {
 	y.SetBrakes(&brake.Set{Advisory: true, Brakes: []brake.Brake{{Worker: w, Tenant: entropy.DefaultTenant}}})
 }
@@ -168,7 +170,7 @@ func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {
 func TestAMultiNodeRetryAvoidsAWorkerOnlyIfOthersSuffice(t *testing.T) {
 	for name, c := range map[string]struct {
 		others   []entropy.WorkerID
-		occupant string // the work that fills worker b
+		occupant string // name of the job that occupies worker b, if any
 		waited   time.Duration
 		want     string
 	}{

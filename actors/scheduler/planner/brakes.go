@@ -8,12 +8,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// A brake keeps some jobs from a worker, or from some of its GPUs, and lets one through after each pause as a probe.
-// The planner looks only at the first job of each group. So once a tenant has a brake, its groups are split by user and
+// A brake keeps some jobs off a worker, or off some of its GPUs, because such jobs keep failing there. After each pause
+// it lets one job through as a probe, to test the worker. The planner looks only at the first job of each group, so a
+// brake must cover all of a group's jobs or none. Once a tenant has a brake, its groups are therefore split by user and
 // by the kinds of job ("works") that its brakes list.
 
 const (
-	// spareFragile is the default time for which a fragile job, one that may have no retry left, is not used as a probe.
+	// spareFragile is the default time for which a job that may have no retry left ("fragile") is not used to test a
+	// suspect worker.
 	spareFragile = 10 * time.Minute
 	// maxSplit is how many kinds of job per tenant keep their own groups after their brakes have ended.
 	maxSplit = 64
@@ -46,7 +48,8 @@ func (p *Planner) SetBrakes(set *brake.Set) {
 	}
 }
 
-// attachBrakes gives a worker its brakes. A quarantine without a matching brake gets one that blocks all of its tenant's jobs.
+// attachBrakes sets n.brakes to the brakes that keep jobs off this worker. If the worker is quarantined for a tenant
+// and no brake reflects that, it adds one that covers all of the tenant's jobs.
 func (p *Planner) attachBrakes(n *node) {
 	n.brakes = nil
 	if set := p.brakes.set; set != nil {
@@ -64,8 +67,9 @@ func (p *Planner) attachBrakes(n *node) {
 	}
 }
 
-// widen gives separate groups to each kind of job that a brake lists, and reports whether queued jobs must be
-// regrouped. It only rarely drops kinds that are no longer listed, because their brakes may return.
+// widen adds to b.split every kind of job that a brake lists, so that those kinds are queued in separate groups. It
+// reports whether queued jobs must be regrouped. Kinds that no brake lists anymore are kept, because their brakes may
+// return, until there are more than maxSplit of them or reset is true.
 func (b *brakes) widen(reset bool) (changed bool) {
 	if b.split == nil || reset {
 		b.split = make(map[string]map[brake.ID]bool)
@@ -88,7 +92,8 @@ func (b *brakes) widen(reset bool) (changed bool) {
 	return changed
 }
 
-// class reduces a job's brake key to the parts that determine its group.
+// class returns the part of k, a job's user and kind, that decides the job's group. It is zero for a tenant whose
+// groups are not split. All kinds that have no group of their own become brake.Other.
 func (b *brakes) class(tenant string, k brake.Key) brake.Key {
 	switch works := b.split[tenant]; {
 	case works == nil:
@@ -99,7 +104,7 @@ func (b *brakes) class(tenant string, k brake.Key) brake.Key {
 	return k
 }
 
-// regroup moves the queued jobs to the groups of their classes.
+// regroup moves each queued job to another group if the result of brakes.class has changed for it.
 func (p *Planner) regroup() {
 	var moving []uint32
 	for e := range p.queued.all {
@@ -116,7 +121,8 @@ func (p *Planner) regroup() {
 	}
 }
 
-// suspicion returns the worker's brake that covers a group's jobs, whether or not it applies, or nil.
+// suspicion returns the brake under which the worker is suspected of making the group's jobs fail, or nil. The brake is
+// not necessarily enforced; see brakeOn.
 func (n *node) suspicion(g *group) *brake.Brake {
 	for _, b := range n.brakes {
 		if b.Tenant == g.tenant.name && b.Covers(g.name.class, g.gpus > 0 && (g.nodes != nil || g.needs[max(0, n.fits(g.needs))].gpu > 0)) {
@@ -126,9 +132,10 @@ func (n *node) suspicion(g *group) *brake.Brake {
 	return nil
 }
 
-// brakeOn returns the brake that applies to a group's jobs on a worker, or nil. Brakes apply to fewer than half of the
-// workers that could run the jobs, or to a single worker, and never leave the jobs with nowhere to run. A worker that
-// is drained or unfit counts, because it may return.
+// brakeOn returns the brake that is enforced to keep a group's jobs off worker n, or nil. If many workers have a brake,
+// only the most serious brakes are enforced: on fewer than half of the workers that could run the jobs, or on a single
+// worker. Brakes never leave the jobs with nowhere to run. A drained or unfit worker counts as able to run them,
+// because it may return.
 func (p *Planner) brakeOn(n *node, g *group) *brake.Brake {
 	if len(n.brakes) == 0 {
 		return nil
@@ -153,7 +160,7 @@ func (p *Planner) brakeOn(n *node, g *group) *brake.Brake {
 	return b
 }
 
-// without returns a copy of the node in which the braked GPUs have no free capacity.
+// without returns a copy of the node in which the GPUs that b suspects of causing failures have no free capacity.
 func (n *node) without(b *brake.Brake) *node {
 	m := n.trialCopy()
 	for i := range m.gpus {
@@ -170,7 +177,8 @@ func (n *node) bypasses(b *brake.Brake, g *group) bool {
 	return b.GPUs != nil && g.nodes == nil && i >= 0 && n.without(b).hasGPU(&g.needs[i])
 }
 
-// soundGPUs is like pickGPUs, but chooses a GPU that is under a brake only if the job does not fit on the others.
+// soundGPUs is like pickGPUs, but chooses a GPU on which such jobs keep failing only if the job does not fit on the
+// others.
 func (p *Planner) soundGPUs(n *node, g *group, nd *need) []entropy.GPUShare {
 	if b := p.brakeOn(n, g); b != nil && nd.gpu > 0 && n.without(b).hasGPU(nd) {
 		n = n.without(b)
@@ -178,8 +186,9 @@ func (p *Planner) soundGPUs(n *node, g *group, nd *need) []entropy.GPUShare {
 	return n.pickGPUs(nd)
 }
 
-// braked reports whether a brake keeps an entry from a worker now. A job that may have no retry left is used as a probe
-// only after a longer pause, and only if no unbraked worker has room for it.
+// braked reports whether a brake keeps the queued job e off worker n now. After its pause, a brake lets one job through
+// at a time to test the worker. A job that may have no retry left is used for that only after a longer pause, and only
+// if no healthy worker has room for it.
 func (p *Planner) braked(n *node, e entry, now time.Time) bool {
 	g := e.group
 	b := p.brakeOn(n, g)
@@ -188,7 +197,7 @@ func (p *Planner) braked(n *node, e entry, now time.Time) bool {
 		return false
 	case now.Before(b.Until):
 		return true
-	case g.nodes != nil: // the other hosts may not suit its roles, so it waits for one pause at most
+	case g.nodes != nil: // a multi-node job waits for one pause at most: other hosts may not suit its members
 		return false
 	case n.probing(b, g), len(g.failedOn) > 0 && p.now-e.since < retryPatience(b).Seconds():
 		return true
@@ -198,7 +207,8 @@ func (p *Planner) braked(n *node, e entry, now time.Time) bool {
 	return false
 }
 
-// retryPatience returns how long a retry is exempt from use as a probe, because it may be the job's last attempt.
+// retryPatience returns how long a queued retry is not used to test a suspect worker. Retries are spared because they
+// may be the job's last attempt.
 func retryPatience(b *brake.Brake) time.Duration {
 	if b.Quarantined {
 		return LongestWait
@@ -206,8 +216,8 @@ func retryPatience(b *brake.Brake) time.Duration {
 	return spareFragile
 }
 
-// probing reports whether a brake's probe job is running. A parent job does not count as the probe for its children,
-// because it may be waiting for them.
+// probing reports whether the worker is already running a probe: a job that brake b let through after its pause, to
+// test the worker. A parent job does not count as the probe for its children, because it may be waiting for them.
 func (n *node) probing(b *brake.Brake, g *group) bool {
 	held := func(s entropy.GPUShare) bool { return slices.Contains(b.GPUs, s.Index) }
 	for _, l := range n.leases {
@@ -219,7 +229,7 @@ func (n *node) probing(b *brake.Brake, g *group) bool {
 	return false
 }
 
-// slowFor returns the restriction of a worker that is slow at a group's work, or nil.
+// slowFor returns the restriction that marks worker n as slow for the group's kind of job, or nil if there is none.
 func (p *Planner) slowFor(n *node, g *group) *entropy.Restriction {
 	r := n.worker.Restricted(entropy.RestrictSlow, g.tenant.name)
 	if r != nil && p.brakes.set != nil && slices.ContainsFunc(p.brakes.set.Slow, func(s brake.Slow) bool {
@@ -230,7 +240,8 @@ func (p *Planner) slowFor(n *node, g *group) *entropy.Restriction {
 	return r
 }
 
-// braked adds a hurdle that describes the brake that keeps the job off worker n.
+// braked explains that the job is kept off worker n because similar jobs keep failing there, and says when the worker
+// is tested next.
 func (x *explainer) braked(n *node, code string) {
 	b := n.suspicion(x.g)
 	until, next := b.Until, "it gets one such job at a time"

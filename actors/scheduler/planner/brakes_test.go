@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// brake sets a one-minute brake for one kind of job on the given workers.
+// brake keeps one kind of job off the given workers for one minute, as if that kind kept failing there.
 func (y *yard) brake(work string, workers ...entropy.WorkerID) {
 	set := new(brake.Set)
 	for _, w := range workers {

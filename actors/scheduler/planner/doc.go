@@ -11,10 +11,11 @@
 //  4. Fit: labels, free slots and resources, GPUs by index, concurrency keys,
 //     array and queue limits.
 //  5. Preference: a retry avoids the workers that it failed on, and every job avoids
-//     those that are braked or slow for it (avoid.go, brakes.go).
+//     those on which similar jobs keep failing or run slowly (avoid.go, brakes.go).
 //
-// A job at the head of the queue that waits too long for capacity reserves a worker. Other jobs may then start
-// there only if they do not delay it (backfill; reserve.go). Urgent jobs may preempt preemptible ones
-// (preempt.go). Actors lend their slots to jobs deeper in a job tree (loans.go). Short jobs are granted to a
-// worker before it has room for them (grant.go); those that need an ACK are earmarked instead (earmark.go).
+// A job at the head of the queue that waits too long for capacity reserves a worker. Other jobs may then start there
+// only if they do not delay it (backfill; reserve.go). Urgent jobs may preempt preemptible ones (preempt.go). Actors
+// lend their slots to jobs deeper in a job tree (loans.go). Short jobs are assigned to a worker before it has room for
+// them, and wait in its local queue (grants; grant.go). Short jobs that may not start without an ACK are only announced
+// to the worker in advance (earmarks; earmark.go).
 package planner

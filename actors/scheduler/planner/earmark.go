@@ -8,9 +8,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A worker that runs short jobs that cannot be granted claims ahead: it learns which jobs are next before it has
-// room for them. Those jobs are earmarked for it. They stay queued and hold no resources, so an earmark can be
-// dropped at no cost. Whether a job may start is decided when the worker has room; see [Planner.Confirm].
+// A worker that runs short jobs can prefetch them ("claim ahead"): it learns which jobs are next before it has room for
+// them. This is used for jobs that may not start without an ACK; for the others, see grant.go. The prefetched jobs are
+// earmarked for the worker. They stay queued and hold no resources, so an earmark can be dropped at no cost. Whether a
+// job may start is decided when the worker has room; see [Planner.Confirm].
 //
 // An earmarked job moves to its group's twin, a copy of the group with the earmarked flag set. That keeps it from
 // being earmarked twice, while reservations, preemption and explanations see it like any other job.
@@ -18,7 +19,7 @@ import (
 // EarmarkTTL is how long an earmark lasts. Newer jobs of the same group may overtake the job meanwhile.
 const EarmarkTTL = 2 * time.Second
 
-// Earmark is a job that was earmarked for a worker.
+// Earmark identifies a queued job that a worker has been told to expect next.
 type Earmark struct {
 	ID         entropy.JobID
 	Assignment entropy.AssignmentID // the ID that its assignment will have
@@ -29,7 +30,7 @@ type earmark struct {
 	job        entropy.JobID
 	assignment entropy.AssignmentID
 	node       *node
-	until      float64 // in the planner's seconds
+	until      float64 // expiry, in seconds since Planner.origin
 }
 
 // earmarks holds the earmarks of all workers. The zero value is empty.
@@ -55,7 +56,7 @@ func (m *earmarks) forget(id entropy.JobID) {
 	}
 }
 
-// Earmark earmarks up to count jobs for a worker, in the order in which they are to start.
+// Earmark chooses up to count queued jobs for a worker to prefetch, in the order in which they are to start.
 func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.AssignmentID, now time.Time) (marks []Earmark) {
 	p.tick(now)
 	n := p.workers[w]
@@ -67,8 +68,8 @@ func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.As
 		if !e.exists() || !e.mayBeEarmarked() || e.grantable && n.acceptsGrants || p.outranked(n, e) {
 			break
 		}
-		// Ended jobs count against limits until their results arrive, and a worker holds back as many results as
-		// it has jobs waiting. Near a limit, that would leave slots idle.
+		// Do not prefetch near a limit on running jobs, where it would leave slots idle. A worker delays up to one
+		// result for each prefetched job, and a finished job counts against the limit until its result arrives.
 		if p.nearLimit(e.group, 2*(len(p.earmarks.of)+1)) {
 			break
 		}
@@ -80,12 +81,14 @@ func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.As
 	return marks
 }
 
-// takesEarmarks reports whether free capacity alone decides which jobs a worker gets, as earmarks require.
+// takesEarmarks reports whether the worker may prefetch jobs. It may only if free capacity alone decides which jobs it
+// gets.
 func (n *node) takesEarmarks() bool {
 	return n.worker.Schedulable() && n.worker.Probation == 0 && len(n.worker.Restrictions) == 0 && n.reserved == nil && n.loans == nil
 }
 
-// mayBeEarmarked reports whether a job can be placed in the same way on any worker that has room for it.
+// mayBeEarmarked reports whether a job is simple enough to be prefetched: it can be placed in the same way on any
+// worker that has room for it.
 func (e entry) mayBeEarmarked() bool {
 	g := e.group
 	return e.lane == nil && g.nodes == nil && g.gpus == 0 && len(g.needs) == 1 && len(g.failedOn) == 0 && g.name.level == level{}
@@ -104,7 +107,8 @@ func (p *Planner) competes(n *node, g *group) bool {
 	return g.jobs.Len() > 0 && n.able.has(g.index) && p.allowed(g) && p.brakeOn(n, g) == nil
 }
 
-// firstUnmarked returns the first job that competes for a worker and is not earmarked.
+// firstUnmarked returns the first queued job that could start on worker n if it had room, and that no worker has
+// prefetched.
 func (p *Planner) firstUnmarked(n *node) (best entry) {
 	for _, t := range p.order {
 		for _, g := range t.groups {
@@ -136,8 +140,8 @@ func (p *Planner) outranked(n *node, e entry) bool {
 	return false
 }
 
-// spareEarmark returns the job to give a worker that has room for e. That is e, unless it is earmarked for
-// another worker and the first job without an earmark is equivalent to it.
+// spareEarmark returns the job to give to worker n, for which e was chosen. If another worker has prefetched e, it
+// returns the next job that is not prefetched instead, provided that the two jobs are equivalent.
 func (p *Planner) spareEarmark(n *node, e entry) entry {
 	if !e.group.name.earmarked || n.earmarked[e.id()] != nil || !n.takesEarmarks() {
 		return e
@@ -148,8 +152,8 @@ func (p *Planner) spareEarmark(n *node, e entry) entry {
 	return e
 }
 
-// Vacate frees the room of assignments whose processes have ended on a worker. They count for the
-// limits of queues, tenants and keys until their leases end.
+// Vacate frees the worker's capacity for assignments whose processes have exited but whose results have not arrived.
+// They still count against queue limits, tenant limits and concurrency keys until their leases end.
 func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
 	for _, h := range ended {
 		l := p.leases[h.JobID]
@@ -160,9 +164,9 @@ func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
 	}
 }
 
-// Confirm chooses an earmarked job for its worker, as [Planner.Pick] does. It reports false if
-// the earmark is gone, or if the job is not the one to start there now. The worker then drops the
-// jobs that it claimed ahead, so it loses its other earmarks too.
+// Confirm places a prefetched (earmarked) job on its worker, as [Planner.Pick] does for other jobs. It reports false if
+// the earmark is gone, or if the job should not start there now. The worker then discards all its prefetched jobs, so
+// Confirm drops its other earmarks too.
 func (p *Planner) Confirm(w entropy.WorkerID, h entropy.Held, now time.Time) (Choice, bool) {
 	at := p.tick(now)
 	m := p.earmarks.of[h.JobID]
@@ -181,8 +185,8 @@ func (p *Planner) Confirm(w entropy.WorkerID, h entropy.Held, now time.Time) (Ch
 	return p.choose(n, e, 0, at), true
 }
 
-// Unsuited drops a worker's earmarks, because one of the jobs cannot be claimed ahead. The next
-// jobs are probably alike, so it gets none for a while.
+// Unsuited drops a worker's earmarks, because one of those jobs cannot be prefetched. The next jobs are probably
+// similar, so the worker gets no new earmarks for EarmarkTTL.
 func (p *Planner) Unsuited(w entropy.WorkerID, now time.Time) {
 	p.tick(now)
 	if n := p.workers[w]; n != nil {
@@ -222,5 +226,6 @@ func (g *group) twinName() groupName {
 	return name
 }
 
-// moveToTwin moves a job to the earmarked jobs of its group, or back.
+// moveToTwin moves a job between its ordinary group and the otherwise identical group for earmarked jobs, in either
+// direction.
 func (p *Planner) moveToTwin(e entry) { p.move(e, e.group.twinName()) }

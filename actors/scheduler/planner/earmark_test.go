@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// aheadLab has a worker w1 with one slot, on which a runs, while b and c are earmarked for it
-// and d is only queued.
+// aheadLab returns a lab with one single-slot worker, w1. Job "a" is running on it, w1 has prefetched jobs "b" and "c",
+// and job "d" is only queued.
 func aheadLab(t *testing.T, policy entropy.Policy) (l *lab, b, c Earmark) {
 	l = newLab(t, policy)
 	l.worker("w1", 1, entropy.Resources{"cpu": 2 * entropy.Unit})
@@ -29,7 +29,8 @@ func (l *lab) earmark(w entropy.WorkerID, n int) []Earmark {
 	return l.p.Earmark(w, n, func() entropy.AssignmentID { l.seq++; return entropy.AssignmentID(fmt.Sprint("e", l.seq)) }, l.now)
 }
 
-// succeed makes w1 request an earmarked job to replace a running one.
+// succeed reports that a running job on w1 has exited, and asks to start the prefetched job m in its slot. It returns
+// whether the planner agreed.
 func (l *lab) succeed(ended entropy.JobID, m Earmark) bool {
 	l.p.Vacate("w1", []entropy.Held{{JobID: ended, AssignmentID: l.jobs[ended].Lease.AssignmentID}})
 	_, ok := l.p.Confirm("w1", entropy.Held{JobID: m.ID, AssignmentID: m.Assignment}, l.now)
@@ -123,7 +124,8 @@ func TestWhatIsNeverEarmarked(t *testing.T) {
 	}
 }
 
-// Claiming ahead delays the reporting of results. A limit must not leave slots idle because of that delay.
+// A worker that prefetches jobs reports its results later. A limit on running jobs must not leave slots idle because of
+// that delay.
 func TestEarmarksLeaveRoomBelowLimits(t *testing.T) {
 	for name, policy := range map[string]entropy.Policy{
 		"queue":        {Queues: map[string]entropy.QueuePolicy{"q": {MaxRunning: 6}}},

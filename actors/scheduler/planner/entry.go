@@ -20,7 +20,7 @@ type record struct {
 	brakeKey   brake.Key
 	level      int16 // its priority now
 	grantable  bool
-	pos        int32  // position in the heap of its group or lane
+	pos        int32  // position in the jobHeap that holds it
 	number     uint32 // entry number in the index
 	groupIndex int32
 }
@@ -37,10 +37,10 @@ type entry struct {
 // extras holds the fields that few entries need.
 type extras struct {
 	name entropy.JobID // the job's ID, if it is not a lowercase UUID
-	lane *lane         // lane of its concurrency key, or nil
+	lane *lane         // its queue under a concurrency key or array limit, or nil
 
-	since float64 // enqueue time of a retry or multi-node job, in the planner's seconds
-	work  string  // set for a retry; see workOf
+	since float64 // enqueue time of a retry or multi-node job, in seconds since Planner.origin
+	work  string  // a retry's job name or array ID; see workOf
 	had   int     // number of members in a multi-node job's last attempt
 }
 
@@ -98,7 +98,7 @@ func withoutIndex(id entropy.JobID) entropy.JobID {
 
 type uuid [16]byte
 
-// uuidParts are the ends of the five parts of a UUID, in bytes.
+// uuidParts holds the byte offset at which each of a UUID's five dash-separated parts ends.
 var uuidParts = [...]int{4, 6, 8, 10, 16}
 
 func (u *uuid) text() (text [36]byte) {

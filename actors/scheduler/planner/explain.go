@@ -39,8 +39,8 @@ const (
 // maxCounted caps the count of jobs that are ahead of the one being explained.
 const maxCounted = 10_000
 
-// Explain returns the reasons why a queued job is not running, the most important first. never is true if the
-// current fleet could never run it. A job that is not queued has no hurdles here.
+// Explain returns the reasons why a queued job is not running, the most important first. The second result is true if
+// the current fleet could never run the job. For a job that is not queued, Explain returns no reasons.
 func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hurdle, never bool) {
 	e := p.queued.get(id)
 	if !e.exists() {
@@ -149,7 +149,8 @@ var lackingFeatures = map[string]string{
 	entropy.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
 }
 
-// missing adds a hurdle for each requirement of one alternative that no worker meets.
+// missing explains each label or resource in n that no worker has. n is one of the job's alternative sets of
+// requirements.
 func (x *explainer) missing(n *need, all []*node) {
 	which := ""
 	if len(x.g.needs) > 1 {
@@ -274,7 +275,7 @@ func (x *explainer) absent() (why []string, fix string) {
 	return why, fix
 }
 
-// policies adds the hurdles caused by queue limits, tenant limits and gates.
+// policies explains which queue limits, tenant limits and gates (slots reserved for higher priorities) block the job.
 func (x *explainer) policies() {
 	q, name := x.g.queue, x.g.spec.Queue
 	if q.policy.Paused {
@@ -335,7 +336,7 @@ func (x *explainer) key() {
 	}
 }
 
-// room adds a hurdle unless some worker has free capacity that the job may use.
+// room explains that the job is waiting for capacity, unless some worker has free capacity that the job may use.
 func (x *explainer) room() {
 	if x.g.nodes != nil {
 		x.hosts()
@@ -372,7 +373,7 @@ func (x *explainer) room() {
 	case only:
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
-	case usable == 0: // each schedulable worker is withheld, and has its own hurdle
+	case usable == 0: // the job avoids every schedulable worker, and x.withheld has explained why
 		if why, fix := x.absent(); len(why) > 0 {
 			x.add(NoneSchedulable, fix, "no other matching worker is accepting jobs: %s", human.Some(why, 3))
 		}

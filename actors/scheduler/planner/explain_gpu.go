@@ -71,7 +71,7 @@ func kind(d *entropy.Device) string {
 	return s
 }
 
-// aside returns a hurdle for a suitable GPU that is out of service, or nil if there is none. only is true if all
+// aside explains that a suitable GPU is out of service, or returns nil if none is. The second result is true if all
 // suitable GPUs are out of service.
 func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 	only = true

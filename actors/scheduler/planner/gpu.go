@@ -17,7 +17,7 @@ func (n *node) inventory() {
 
 // find returns the index of the device that a share belongs to, or −1 if the device is gone.
 func (n *node) find(s entropy.GPUShare) int {
-	if i := s.Index; i < len(n.devices) && n.devices[i].Owns(s) { // nearly always
+	if i := s.Index; i < len(n.devices) && n.devices[i].Owns(s) { // fast path: the GPUs have not been renumbered
 		return i
 	}
 	for i := range n.devices {

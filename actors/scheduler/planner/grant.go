@@ -9,10 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// A worker that succeeds at short jobs gets the next ones as grants, which it queues locally; see
-// [entropy.Grant]. Its grants of one kind form a pool. Some of them hold capacity, like any lease. The others
-// wait, and each takes over the capacity of one that ends. The worker never runs more grants than hold capacity,
-// so slots, resources, limits and fair share need no special rules.
+// A worker that succeeds at short jobs gets the next ones as grants: jobs that it queues locally and starts without
+// asking; see [entropy.Grant]. A worker's grants for one kind of job form a pool. Some grants in a pool hold capacity,
+// like any lease. The others wait, and each takes over the capacity of one that ends. The number of grants that hold
+// capacity is also the most that the worker runs at once, so slots, resources, limits and fair share need no special
+// rules.
 
 const (
 	shortJob    = 1.0 // seconds that the jobs of a pool may take on average
@@ -44,7 +45,7 @@ type pool struct {
 	kind    jobKind // zero for a pool that predates a restart; such a pool gets no more grants
 	number  uint32
 	node    *node
-	slots   int      // grants that hold room; at least 1 while any wait
+	slots   int      // number of grants that hold capacity; at least 1 while any wait
 	widest  int      // the largest Grant.Slots among the grants that predate a restart
 	waiting []*lease // the oldest first
 	level   int16    // priority of the newest waiting grant
@@ -53,17 +54,18 @@ type pool struct {
 	successes int     // halved by a failure
 	credit    float64 // exponentially decayed count of successes, as of the last one
 	mean      float64 // mean run time of the successes, in seconds
-	last      float64 // time of the last success, in the planner's seconds
+	last      float64 // time of the last success, in seconds since Planner.origin
 }
 
-// SetGrants tells the planner whether a worker accepts grants.
+// SetGrants tells the planner whether a worker accepts grants, which are jobs to queue locally.
 func (p *Planner) SetGrants(w entropy.WorkerID, accepts bool) {
 	if n := p.workers[w]; n != nil {
 		n.acceptsGrants = accepts
 	}
 }
 
-// trusted returns a worker's pool of a kind if it may get grants now, or nil.
+// trusted returns the worker's pool for jobs of kind k if the worker may queue more of them, and otherwise nil. Above
+// all, its recent jobs of that kind must have been short and successful.
 func (p *Planner) trusted(n *node, k jobKind) *pool {
 	o := n.pool(k)
 	if o == nil || !n.acceptsGrants || !n.takesEarmarks() || o.successes < grantAfter || o.mean > shortJob || p.now-o.last > poolMemory ||
@@ -90,7 +92,8 @@ func (o *pool) window() int {
 
 func (o *pool) grant() entropy.Grant { return entropy.Grant{Pool: o.number, Slots: o.slots} }
 
-// learn notes how a lease of a grantable job has ended.
+// learn updates the worker's success count and mean run time for this kind of job when a lease ends. They decide how
+// many such jobs the worker may queue locally.
 func (p *Planner) learn(l *lease, j *entropy.Job) {
 	if l.kind.group == nil || !l.node.acceptsGrants {
 		return
@@ -142,7 +145,7 @@ func (p *Planner) Grant(w entropy.WorkerID, limit int, now time.Time) (chosen []
 		if len(chosen) == 0 {
 			others = p.otherSlots(n, g)
 		}
-		if len(o.waiting)*others >= g.waiting*o.slots { // the other workers get their share of the last jobs
+		if len(o.waiting)*others >= g.waiting*o.slots { // leave the other workers their share of a nearly empty queue
 			break
 		}
 		l := p.place(n, e, &g.needs[0], at)
@@ -215,7 +218,8 @@ func (p *Planner) restore(l *lease, g entropy.Grant) {
 	}
 }
 
-// recall marks a worker as having to return the grants that it has not started.
+// recall makes the next call to Recalls list the worker, if it may have locally queued jobs to give back. It also
+// resets the worker's success counts, so that it gets no more of them for now.
 func (p *Planner) recall(n *node) {
 	for _, o := range n.pools {
 		if o.successes, o.credit = 0, 0; o.slots > 0 && !slices.Contains(p.recalled, n.worker.ID) {
@@ -224,8 +228,8 @@ func (p *Planner) recall(n *node) {
 	}
 }
 
-// Recalls returns the workers that must return the grants that they have not started. The idle argument yields the
-// workers whose claims wait for jobs.
+// Recalls returns the workers that must give back the jobs that they have queued locally but not started. The idle
+// argument yields the workers that are waiting for jobs.
 func (p *Planner) Recalls(idle iter.Seq[entropy.WorkerID]) (workers []entropy.WorkerID) {
 	p.stocked = slices.DeleteFunc(p.stocked, func(o *pool) bool {
 		if len(o.waiting) > 0 && (p.overtaken(o) || p.couldStart(o.kind.group, idle)) {
@@ -238,7 +242,8 @@ func (p *Planner) Recalls(idle iter.Seq[entropy.WorkerID]) (workers []entropy.Wo
 	return workers
 }
 
-// overtaken reports whether a more urgent job, or one of another tenant, waits for a pool's worker.
+// overtaken reports whether a queued job should get the pool's worker before the jobs that wait in the pool, because it
+// is more urgent or belongs to another tenant.
 func (p *Planner) overtaken(o *pool) bool {
 	for _, t := range p.order {
 		for _, g := range t.groups {
@@ -250,7 +255,8 @@ func (p *Planner) overtaken(o *pool) bool {
 	return false
 }
 
-// couldStart reports whether an idle worker has room for a job of a group that has none queued.
+// couldStart reports whether an idle worker could start a job of group g but has none to take, because the group's
+// queue is empty. Jobs that wait in another worker's local queue should then be recalled.
 func (p *Planner) couldStart(g *group, idle iter.Seq[entropy.WorkerID]) bool {
 	if g.jobs.Len() > 0 || len(p.roomy) == 0 || !p.allowed(g) {
 		return false

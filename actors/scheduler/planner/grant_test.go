@@ -32,7 +32,7 @@ func provenYard(t *testing.T, queued int, took time.Duration) *yard {
 	return y
 }
 
-// serve answers a claim.
+// serve assigns jobs to a worker as the scheduler would: first for its free slots, and then for its local queue.
 func (y *yard) serve(w entropy.WorkerID) []planner.Choice {
 	all := append(y.Pick(w, 4, y.now), y.Grant(w, 1000, y.now)...)
 	for _, c := range all {

@@ -13,23 +13,23 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
 )
 
-// group is the queue of the jobs that differ only in age and priority: they can
-// run on the same workers and compete by their keys alone.
+// group is the queue of the jobs that differ only in age and priority: they can run on the same workers, so their sort
+// keys (see [Key]) alone decide which goes first.
 type group struct {
 	name     groupName
 	index    int // the group's bit in node.able
 	queue    *queueState
 	tenant   *tenant
 	spec     entropy.JobSpec // only the requirements, queue and tenant are set
-	priority int             // as submitted: for gates and preemption
+	priority int             // the priority at submission, which decides access to reserved slots and preemption
 	needs    []need
 	nodes    *entropy.Nodes // nil except for multi-node jobs
 	roles    []*role        // requirements of a multi-node job's members, by rank
-	gpus     entropy.Amount // the most GPUs that a job holds under any alternative, at its minimum size
+	gpus     entropy.Amount // the most GPUs that one job may need with its minimum number of members
 	excluded []entropy.WorkerID
-	failedOn []entropy.WorkerID // its jobs prefer other workers
-	patient  bool               // see needsSecondWorker
-	work     string             // the result of workOf for the most recently added job
+	failedOn []entropy.WorkerID // workers that its jobs have failed on, and therefore avoid
+	patient  bool               // its jobs wait longer for another worker; see needsSecondWorker
+	work     string             // name or array ID of the most recently added job; see workOf
 	jobs     jobHeap
 	searched time.Time // no new search for a worker to reserve starts before this time
 	waiting  int       // number of queued jobs, including those blocked by a concurrency key
@@ -49,8 +49,9 @@ type amount struct {
 	n        entropy.Amount
 }
 
-// magnitude returns the power-of-two bucket of a run timeout, or −1 if there is no timeout. Groups are split by it
-// because only a group's first job can be backfilled, and a short job should not wait behind a long one.
+// magnitude returns the power-of-two bucket of a run timeout, or −1 if there is no timeout. Jobs in different buckets
+// go into different groups. Only a group's first job can be backfilled onto a reserved worker, so a short job would
+// otherwise be stuck behind a long one.
 func magnitude(runTimeout time.Duration) int {
 	if runTimeout == 0 {
 		return -1
@@ -66,9 +67,9 @@ type groupName struct {
 	level                         level
 	preemptible, newFileRules     bool
 	fragile                       bool      // its jobs allow no retry
-	earmarked                     bool      // see earmark.go
+	earmarked                     bool      // its jobs are prefetched by workers; see earmark.go
 	retry                         string    // for retries: the workers that they failed on, and what determines their wait for another
-	class                         brake.Key // see brakes.go
+	class                         brake.Key // user and kind of job, if some are kept off a worker; see brakes.go
 }
 
 func (n *groupName) compare(o *groupName) int {

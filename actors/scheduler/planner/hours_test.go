@@ -32,7 +32,7 @@ func TestGPUHours(t *testing.T) {
 	if got := l.claim("w", 2); len(got) != 2 {
 		t.Fatalf("at first: %v", got)
 	}
-	l.p.Spent("a", time.Hour) // before a restart
+	l.p.Spent("a", time.Hour) // usage from before a restart
 	at := func(d time.Duration, want ...string) {
 		t.Helper()
 		l.now = epoch.Add(d)
@@ -63,7 +63,7 @@ func TestGPUHours(t *testing.T) {
 		t.Error("on Monday nobody is told that there are hours again")
 	}
 	at(4*24*time.Hour+time.Hour, "g3")
-	if use := l.p.Uses(l.now)["a"]; use.GPUHours != entropy.Unit { // g1, since midnight
+	if use := l.p.Uses(l.now)["a"]; use.GPUHours != entropy.Unit { // only g1's hour since midnight counts
 		t.Errorf("on Monday it has %+v", use)
 	}
 	l.p.SetPolicy(&entropy.Policy{}, l.now)

@@ -182,7 +182,8 @@ func (l *lab) wait(id entropy.JobID) time.Duration {
 
 func gpus(n entropy.Amount) entropy.Resources { return entropy.Resources{"gpu": n * entropy.Unit} }
 
-// check recounts everything from the leases.
+// check recomputes the used capacity from the jobs' leases. It fails the test if the planner disagrees or a limit is
+// exceeded.
 func (l *lab) check() {
 	if !slices.IsSortedFunc(l.p.nodes, func(a, b *node) int { return cmp.Compare(a.worker.ID, b.worker.ID) }) || len(l.p.nodes) != len(l.p.workers) {
 		l.tb.Fatalf("%d workers in order, of %d", len(l.p.nodes), len(l.p.workers))

@@ -55,7 +55,8 @@ func (p *Planner) forget(k *concurrency) {
 	}
 }
 
-// put adds an entry to its group, or to the lane of its concurrency key.
+// put queues a job in its group. If the job has a concurrency limit, it goes into the group's separate queue (lane) for
+// that limit.
 func (p *Planner) put(e entry, key limit) {
 	if key.most == 0 {
 		e.group.jobs.add(e)
@@ -86,7 +87,7 @@ func (l *lane) settle(g *group) {
 	}
 }
 
-// take removes an entry from its group's heap or its lane.
+// take undoes put: it removes a job from its group's heap, or from the queue of its concurrency limit.
 func (p *Planner) take(e entry) {
 	l := e.lane
 	switch {
@@ -105,7 +106,8 @@ func (p *Planner) take(e entry) {
 	}
 }
 
-// inGroupHeap reports whether an entry is in its group's queue.
+// inGroupHeap reports whether a job is in its group's heap, which means that no concurrency key or array limit holds it
+// back.
 func (e entry) inGroupHeap() bool { return e.lane == nil || e.lane.head.record == e.record }
 
 // occupy records that a job holds a concurrency key, or counts against its array's limit.

@@ -7,10 +7,10 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// An actor with unfinished descendants is a lender. One rule covers slots, CPUs, gates and the
-// limits of queues and tenants: a lender and a deeper job do not count against each other.
-// Jobs of one depth always do, so each limit still holds for every depth. The deepest
-// unfinished job is never kept out by a lender, so trees cannot deadlock on these limits.
+// An actor job with unfinished descendants is a lender: it lets jobs that are deeper in a job tree use its capacity. A
+// lender and a deeper job do not count against each other for slots, CPUs, gates, or the limits of queues and tenants.
+// Jobs at the same depth always do, so each limit still holds for every depth. A lender never blocks the deepest
+// unfinished job, so trees cannot deadlock on these limits.
 
 // level is a job's position in its tree. The zero level is that of an ordinary job.
 type level struct {
@@ -22,7 +22,8 @@ func (p *Planner) levelOf(j *entropy.Job) level {
 	return level{min(len(j.Ancestors()), entropy.MaxDepth), p.lenders[j.ID]}
 }
 
-// ignores reports whether a lease does not count against a job of this level.
+// ignores reports whether a job at level v may use the capacity that l holds. It may if one of the two jobs lends its
+// capacity and the other is deeper in a job tree.
 func (v level) ignores(l *lease) bool {
 	return l.level.lends && l.level.depth < v.depth || v.lends && l.level.depth > v.depth
 }
@@ -52,7 +53,8 @@ type loans struct {
 	cpuIndex   int // see Planner.resource; valid if any lease holds CPUs
 }
 
-// credit sums the resources of the leases that do not count against level v. It returns zero for a nil *loans.
+// credit returns the leased capacity that a job at level v may use anyway; see level.ignores. It returns zero for a nil
+// *loans.
 func (b *loans) credit(v level) (sum share) {
 	if b == nil || v == (level{}) {
 		return sum
@@ -91,7 +93,8 @@ func (p *Planner) book(sums **loans, l *lease, sign int) {
 	}
 }
 
-// bookLease records the start of a lease, or its end if sign is −1.
+// bookLease adds the lease of a job in a job tree to the per-depth sums of its worker, queue, tenant and gates. It
+// removes the lease if sign is −1.
 func (p *Planner) bookLease(l *lease, sign int) {
 	if l.level == (level{}) {
 		return
@@ -110,7 +113,8 @@ func (p *Planner) bookGates(l *lease, sign int) {
 	}
 }
 
-// recountGates counts the leases below each gate of a new policy.
+// recountGates is called after a policy change. A gate reserves slots for jobs of at least a given priority, and
+// recountGates counts, for each gate, the leases with a lower priority.
 func (p *Planner) recountGates() {
 	p.below, p.gateLoans = make([]int, len(p.policy.Gates)), make([]*loans, len(p.policy.Gates))
 	for _, own := range p.leases {
@@ -166,8 +170,8 @@ func (p *Planner) SetLending(id entropy.JobID, lends bool) {
 	}
 }
 
-// seenBy returns the worker's room for a group's jobs: the worker itself, or a copy that has the
-// borrowed slots and CPUs free.
+// seenBy returns the worker's free capacity as the group's jobs see it. If they can borrow slots and CPUs from running
+// jobs, the result is a copy of n in which those are free. Otherwise it is n itself.
 func (n *node) seenBy(g *group) *node {
 	c := n.loans.credit(g.name.level)
 	if c.slots == 0 {
@@ -180,8 +184,8 @@ func (n *node) seenBy(g *group) *node {
 	return m
 }
 
-// escapes reports whether a group's jobs ignore a worker's reservation. The reserved job may be
-// waiting for a lender, which is waiting for them.
+// escapes reports whether a group's jobs may start on the worker although it is reserved for another job. That prevents
+// a deadlock: the reserved job may be waiting for a running parent to end, while the parent waits for the group's jobs.
 func (n *node) escapes(g *group) bool {
 	v, reserved := g.name.level, n.reserved.group
 	return n.loans.credit(v).slots > 0 || reserved.nodes != nil && v.depth > reserved.name.level.depth
@@ -190,8 +194,8 @@ func (n *node) escapes(g *group) bool {
 // maxBlockers bounds the result of [Planner.Blockers].
 const maxBlockers = 1000
 
-// Blockers returns the sorted IDs of the running jobs that cause a hurdle for a queued job. It returns nil if the
-// hurdle is not caused by running jobs, or if there are too many.
+// Blockers returns the sorted IDs of the running jobs that block a queued job for the reason given by a hurdle code,
+// such as QueueLimit. It returns nil if the hurdle is not caused by running jobs, or if there are too many.
 func (p *Planner) Blockers(id entropy.JobID, hurdle string) (ids []entropy.JobID) {
 	e := p.queued.get(id)
 	if !e.exists() {

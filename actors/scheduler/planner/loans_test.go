@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// forest runs trees in a lab. Each parent submits one child when it starts, and ends after it.
+// forest runs job trees in a lab. Each parent submits one child when it starts, and ends when that child has ended.
 type forest struct {
 	*lab
 	spec    func(depth int) entropy.JobSpec
@@ -117,7 +117,7 @@ func TestTreesFinishUnderEveryLimit(t *testing.T) {
 	}
 }
 
-// A lent slot goes only to a deeper job, and memory is not lent.
+// A waiting parent lends its slot only to a job that is deeper in a job tree, and does not lend its memory.
 func TestWhatIsLent(t *testing.T) {
 	f := &forest{lab: newLab(t, entropy.Policy{}), spec: func(int) entropy.JobSpec { return entropy.JobSpec{} }}
 	memory := entropy.Resources{"mem": entropy.Unit}

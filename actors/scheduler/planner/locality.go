@@ -11,7 +11,7 @@ import (
 
 const (
 	maxCached = 256     // keys remembered for each worker
-	maxWanted = 64      // keys of the jobs that have arrived since the last Settled
+	maxWanted = 64      // keys remembered for newly queued jobs
 	largeData = 1 << 20 // minimum size in bytes of an input file that counts
 )
 
@@ -25,7 +25,7 @@ func dataKeys(j *entropy.Job, f func(key string)) {
 	}
 	for _, t := range s.Trees() {
 		f(t.SHA256)
-		f(j.TenantName() + "\x00tree\x00" + t.Path) // another version shares most of its files
+		f(j.TenantName() + "\x00tree\x00" + t.Path) // match by path too: versions of a directory share most files
 	}
 	if s.Setup != nil {
 		f(j.TenantName() + "\x00setup\x00" + s.Setup.Command)

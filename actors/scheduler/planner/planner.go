@@ -13,9 +13,9 @@ import (
 // for concurrent use.
 type Planner struct {
 	policy entropy.Policy
-	origin time.Time // the planner's seconds count from this time
+	origin time.Time // now, week, noted and nextWeek are in seconds since this time
 	now    float64   // time of the latest call, in seconds since the origin
-	clock  float64   // virtual time of the tenant that was served last
+	clock  float64   // fair-share virtual time of the tenant that was served last; see tenant
 	week   float64   // when this week began
 	noted  float64   // when Note last recorded why jobs wait
 
@@ -36,10 +36,10 @@ type Planner struct {
 	waiting []*tenant // buffer for inOrder
 	queues  map[string]*queueState
 	keys    map[limit]*concurrency
-	below   []int // leases below each gate of the policy
+	below   []int // for each gate in the policy, the number of leases with a lower priority
 
-	lenders   map[entropy.JobID]bool // see loans.go
-	gateLoans []*loans               // by gate
+	lenders   map[entropy.JobID]bool // actor jobs that lend their capacity to deeper jobs; see loans.go
+	gateLoans []*loans               // for each gate, the leases of job trees with a lower priority
 
 	reservations  map[entropy.JobID]*node
 	block         *block   // the workers reserved for a multi-node job, or nil
@@ -61,13 +61,13 @@ type Planner struct {
 	earmarks earmarks
 	brakes   brakes
 
-	stocked       []*pool            // pools that may have waiting grants and have not been recalled
-	recalled      []entropy.WorkerID // workers recalled since the last Recalls
+	stocked       []*pool            // workers' local queues that may hold waiting jobs and have not been recalled
+	recalled      []entropy.WorkerID // workers that must give back locally queued jobs; cleared by Recalls
 	waitingGrants int
 }
 
-// Worthwhile reports whether something has changed since [Planner.Settled] that
-// may let a worker have a job it could not have then.
+// Worthwhile reports whether it is worth calling Pick for a waiting worker again, because a change since the last
+// [Planner.Settled] may have made a job available to it.
 func (p *Planner) Worthwhile(w entropy.WorkerID) bool {
 	n := p.workers[w]
 	switch {
@@ -104,8 +104,8 @@ func New(policy *entropy.Policy, now time.Time) *Planner {
 	return p
 }
 
-// tick advances the planner's time, which is monotonic: if the clock was set back, the planner's seconds continue
-// from their previous value.
+// tick advances p.now and returns it as a time. p.now never decreases: if the clock was set back, p.origin is moved
+// back by the same amount.
 func (p *Planner) tick(now time.Time) time.Time {
 	if back := p.now - p.seconds(now); back > 0 {
 		p.origin = p.origin.Add(-time.Duration(back * float64(time.Second)))
@@ -118,7 +118,7 @@ func (p *Planner) tick(now time.Time) time.Time {
 	return p.time()
 }
 
-// time returns the time of the newest call.
+// time returns p.now, the time last passed to the planner, as a time.Time.
 func (p *Planner) time() time.Time { return p.origin.Add(time.Duration(p.now * float64(time.Second))) }
 
 // Key is the static sort key of a queued job: enqueued_at − priority ×
@@ -169,9 +169,9 @@ func (p *Planner) rekey(step time.Duration) {
 // Len returns how many jobs are queued.
 func (p *Planner) Len() int { return p.queued.n }
 
-// Sync updates the planner with a job's current state: queued, leased or neither. Calls for one job must be in
-// version order. While a choice is neither confirmed nor undone, updates that still show its job as pending are
-// ignored.
+// Sync updates the planner with a job's current state: queued, leased or neither. Calls for one job must be in version
+// order. After the planner has chosen a job, updates that still show the job as pending are ignored, until its lease is
+// reported or Undo is called.
 func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 	p.tick(now)
 	if l := p.leases[j.ID]; l != nil {
@@ -427,7 +427,8 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 	return chosen
 }
 
-// next returns the next job to place on a worker, and the index of the alternative that fits.
+// next returns the next job to place on a worker, and the index in its group's needs of the set of requirements that
+// fits.
 func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 	if n.slots < 1 && n.loans == nil {
 		return entry{}, 0
@@ -454,7 +455,8 @@ func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 	return entry{}, 0
 }
 
-// allowed reports whether queue, tenant and gates let a group's jobs start.
+// allowed reports whether a group's jobs may start, given the limits of their queue and tenant and the slots reserved
+// for higher priorities (gates).
 func (p *Planner) allowed(g *group) bool { return p.allowsMembers(g, g.fewest()) }
 
 // allowsMembers reports whether the queue, tenant and gates allow a group's job to start with the given number of members.

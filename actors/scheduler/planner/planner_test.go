@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves J-8: within a tenant the order is enqueued_at − priority × aging_step; a
-// wait of one step makes up for one step of priority, also when the step changes.
+// proves J-8: within a tenant the order is enqueued_at − priority × aging_step; waiting for one aging_step is worth one
+// priority level, even after aging_step is changed.
 func TestOrder(t *testing.T) {
 	l := newLab(t, entropy.Policy{})
 	l.worker("w", 10, nil)
@@ -43,8 +43,8 @@ func TestOrder(t *testing.T) {
 	l.check()
 }
 
-// proves J-9: whole GPUs by index, fractions packed so that whole ones stay whole,
-// alternatives in order.
+// proves J-9: whole GPUs are assigned in index order. Fractions are packed together, so that other GPUs stay completely
+// free. A job's alternative requirements are tried in order.
 func TestGPUs(t *testing.T) {
 	l := newLab(t, entropy.Policy{})
 	l.worker("w", 20, entropy.Resources{"gpu": 4 * entropy.Unit, "cpu": 8 * entropy.Unit})

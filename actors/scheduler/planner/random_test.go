@@ -64,8 +64,8 @@ func reference(l *lab, w *node) (best *entropy.Job) {
 	return best
 }
 
-// proves J-8, J-9, H-9: over random histories each choice is that of a plain
-// search over everything, and no capacity, limit or key is ever exceeded.
+// proves J-8, J-9, H-9: in random runs, the planner always chooses the same job as a brute-force search, and never
+// violates a capacity, limit or concurrency key.
 func TestAgainstReference(t *testing.T) {
 	for seed := range uint64(60) {
 		r := rng(seed)
@@ -141,8 +141,8 @@ func randomChange(l *lab, ids []entropy.JobID, n, kind int) {
 	}
 }
 
-// proves J-8, J-9: whatever the mix, with reservations and preemptions, every job
-// that some worker can run runs in the end, and nothing is ever exceeded.
+// proves J-8, J-9: in random workloads with reservations and preemptions, every job eventually runs if some worker can
+// run it, and no capacity or limit is exceeded.
 func TestEverythingRunsInTheEnd(t *testing.T) {
 	for seed := range testenv.Count[uint64](3, 25) {
 		r := rng(seed + 100)
@@ -186,8 +186,8 @@ func TestEverythingRunsInTheEnd(t *testing.T) {
 	}
 }
 
-// proves J-8: without reservations the large job of TestLargeJobIsNotStarved is
-// starved: that test can fail.
+// proves J-8: without reservations the large job of TestLargeJobIsNotStarved is starved, which shows that the workload
+// of that test really needs them.
 func TestLargeJobIsStarvedWithoutReservation(t *testing.T) {
 	l := newLab(t, entropy.Policy{ReserveAfter: entropy.Duration(1000 * time.Hour)})
 	l.worker("w0", 8, gpus(8))
@@ -224,8 +224,8 @@ func fleet(workers, sets, jobs int) *Planner {
 	return p
 }
 
-// BenchmarkDecision measures a choice for one worker, and giving it back, with
-// 1,000,000 queued jobs, 1,000 workers and 200 requirement sets.
+// BenchmarkDecision measures choosing one job for a worker and undoing that choice, with 1,000,000 queued jobs, 1,000
+// workers and 200 requirement sets.
 func BenchmarkDecision(b *testing.B) {
 	p := fleet(1000, 200, 1_000_000)
 	now := epoch.Add(time.Hour)
@@ -237,7 +237,7 @@ func BenchmarkDecision(b *testing.B) {
 	}
 }
 
-// BenchmarkQueue measures a job on its way through the planner.
+// BenchmarkQueue measures adding one job to the queue and removing it.
 func BenchmarkQueue(b *testing.B) {
 	p := fleet(1000, 200, 100_000)
 	at := epoch.Add(time.Hour)

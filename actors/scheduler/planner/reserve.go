@@ -22,8 +22,8 @@ const maxSearches = 32
 // Reserve reserves a worker for each job at the head of the queue that has waited for capacity longer than the
 // policy's reserve_after. Call it about once a second. It reserves at most a quarter of the workers.
 //
-// Each search scans all workers, so the number of searches per call is limited. A failed search is not repeated
-// for one millisecond per worker, which gives the remaining jobs a turn in the next call.
+// Each search scans all workers, so the number of searches per call is limited. After a failed search, the job's group
+// is skipped for as many milliseconds as there are workers, so that the remaining jobs get a turn in the next call.
 func (p *Planner) Reserve(now time.Time) {
 	at := p.tick(now)
 	p.all, p.withholding = p.all || p.withholding, false
@@ -76,8 +76,8 @@ func (p *Planner) unreserve(n *node) {
 	p.markFreed(n)
 }
 
-// overdue returns the groups whose first job waits for room for too long, in the
-// order of those jobs.
+// overdue returns the groups whose first job has waited for capacity for at least the policy's reserve_after, sorted by
+// the queue order of those jobs.
 func (p *Planner) overdue(now time.Time) (late []*group) {
 	after := p.policy.ReserveAfterOrDefault()
 	for _, t := range p.order {
@@ -107,7 +107,7 @@ func (p *Planner) lacksRoom(g *group) bool {
 // fitsNow reports whether some worker has free capacity that a group's jobs may use.
 func (p *Planner) fitsNow(g *group) bool {
 	nodes := p.roomy
-	if g.name.level != (level{}) { // a job in a tree may borrow a lender's slot on a full worker
+	if g.name.level != (level{}) { // a job in a job tree may borrow a slot even on a full worker
 		nodes = p.nodes
 	}
 	for _, n := range nodes {

@@ -35,8 +35,7 @@ func TestReservationEndsWhenItsKeyHasAnotherHead(t *testing.T) {
 	}
 }
 
-// proves J-8: one call seeks workers for a bounded number of jobs, and those that
-// it leaves out have their turn in the next.
+// proves J-8: one call to Reserve searches for workers for a limited number of jobs. The next call handles the rest.
 func TestReservationsTakeTurns(t *testing.T) {
 	l := newLab(t, entropy.Policy{ReserveAfter: entropy.Duration(10 * time.Second)})
 	const waiting, workers = 40, 200

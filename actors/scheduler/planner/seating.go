@@ -55,7 +55,7 @@ func (g *group) offersRole(w *entropy.Worker) bool {
 // host is a worker during a trial placement.
 type host struct {
 	node   *node
-	room   *node            // a copy of node, from which the seats are allocated
+	room   *node            // a copy of node that tracks the capacity left after the members placed so far
 	most   int              // how many members it may get
 	passes func(*need) bool // reports whether the worker's reservation allows a need; nil allows all
 	seats  []*seat
@@ -95,9 +95,9 @@ func (h *host) remove(s *seat) {
 	h.room.hold(s.held, -1)
 }
 
-// find seats a member on the first host that has room, or in the place of another member that can
-// move. These are the augmenting paths of bipartite matching: with one member on each host it finds
-// a seating whenever there is one. On shared hosts it can miss a tight packing of unequal members.
+// find places a member on the first host that has room, or else in the place of another member that can move. This is
+// the augmenting path search of bipartite matching. If each host takes one member, it finds a placement whenever one
+// exists. If hosts take several, it can miss a tight packing of members with different requirements.
 func (s *seat) find(hosts []*host) bool {
 	if slices.ContainsFunc(hosts, func(h *host) bool { return h.take(s) }) {
 		return true
@@ -145,7 +145,8 @@ func (g *group) seat(hosts []*host, members int) []*seat {
 	return seats
 }
 
-// seated returns the seats up to the first that has no host: ranks have no gaps.
+// seated returns the members before the first one that could not be placed. Later ones are unusable, because a job's
+// ranks must be consecutive.
 func seated(seats []*seat) []*seat {
 	if i := slices.IndexFunc(seats, func(s *seat) bool { return s.host == nil }); i >= 0 {
 		return seats[:i]

@@ -19,7 +19,7 @@ func (l *lab) host(id string, slots int, r entropy.Resources) *entropy.Worker {
 	return w
 }
 
-// seatable tries every way to give each member a worker of its own.
+// seatable reports, by brute force, whether each member can be placed on a different worker.
 func seatable(members []entropy.Need, workers []*entropy.Worker) bool {
 	if len(members) == 0 {
 		return true
@@ -95,8 +95,8 @@ func TestReservationKeepsAllSeats(t *testing.T) {
 	}
 }
 
-// A job is stopped in order to grow only if its limits allow another member. When it restarts, it does not wait for its
-// full number of hosts again.
+// A multi-node job is stopped to restart on more hosts only if its limits allow another member. When it restarts, it
+// does not wait for its full number of hosts again.
 func TestGrowthIsWorthIt(t *testing.T) {
 	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"default": {MaxGPUs: 2 * entropy.Unit}}})
 	spec := onHosts(4, 2)

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// settleHosts is the minimum time that an elastic job waits for its full number of hosts, because the hosts of its
-// last attempt become free one by one.
+// settleHosts is the minimum time that a job with a flexible number of hosts waits for its maximum before it starts on
+// fewer. It waits because the hosts of its last attempt become free one by one.
 const settleHosts = 5 * time.Second
 
 // Ready is a worker that asks for jobs.
@@ -221,8 +221,8 @@ func resumable(j *entropy.Job) bool {
 	return n > 0 && j.Checkpoints[n-1].AssignmentID == j.Lease.AssignmentID && !j.Held && !j.Spec.Retry.NoRetry
 }
 
-// Growths returns the elastic jobs to restart on more hosts. A job qualifies if it runs below its maximum size, has
-// saved a checkpoint since the last call, and could get another member.
+// Growths returns the running multi-node jobs to restart on more hosts. A job qualifies if it runs below its maximum
+// size, has saved a checkpoint since the last call, and could get another member.
 func (p *Planner) Growths(now time.Time) (list []Preemption) {
 	at := p.tick(now)
 	for _, l := range p.saved {

@@ -221,7 +221,8 @@ func TestExplainSeveral(t *testing.T) {
 	}
 }
 
-// The limits of a tenant and the gates count each member.
+// Each member of a multi-node job counts against the tenant's limits, and must leave free the slots reserved for higher
+// priorities.
 func TestSeveralWithinLimits(t *testing.T) {
 	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"small": {MaxGPUs: 2 * entropy.Unit}}, Gates: []entropy.Gate{{Slots: 1, Priority: 1}}})
 	for i := range 4 {

@@ -12,8 +12,8 @@ import (
 // counts as its dominant resource share times the fleet's slots, and as at least one slot (dominant resource
 // fairness: Ghodsi et al. 2011).
 //
-// A job's run time is unknown when it is chosen, so each live lease is charged its usage so far plus a fixed
-// advance, which is refunded when it ends. Tenants that always have queued jobs thus get slot-seconds in
+// A job's run time is unknown when it is chosen, so each live lease is charged its usage so far plus a fixed number of
+// seconds in advance, which is refunded when it ends. Tenants that always have queued jobs thus get slot-seconds in
 // proportion to their weights, regardless of job length, to within one advance per slot.
 type tenant struct {
 	name   string
@@ -29,7 +29,7 @@ type tenant struct {
 
 	hours hours // GPU usage this week
 
-	base  float64 // virtual seconds of leases that have ended
+	base  float64 // the part of the virtual time that does not come from live leases
 	units float64 // slot equivalents held by live leases
 	since float64 // Σ units × start of live leases, in seconds since the origin
 	turn  float64 // its virtual time at the last call to inOrder
@@ -51,7 +51,7 @@ func (p *Planner) tenant(name string) *tenant {
 // seconds returns t as seconds since the planner's origin.
 func (p *Planner) seconds(t time.Time) float64 { return t.Sub(p.origin).Seconds() }
 
-// virtual returns the tenant's virtual time at now.
+// virtual returns the tenant's virtual time: the slot-seconds that it has used, divided by its weight.
 func (t *tenant) virtual(now float64) float64 {
 	return t.base + (t.units*(now+advance)-t.since)/t.weight
 }
@@ -102,7 +102,8 @@ func (t *tenant) settle(l *lease, start, now float64, used bool) {
 	}
 }
 
-// units returns a need's dominant share of the fleet, in slots. The result is at least 1.
+// units returns how many slots a job counts as for fair share: the largest fraction that it needs of any resource in
+// the fleet, times the fleet's slots. The result is at least 1.
 func (p *Planner) units(n *need) float64 {
 	share := 0.0
 	for name, a := range n.Resources {

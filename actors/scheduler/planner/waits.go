@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// longWait is the wait after which the reason for it is recorded with the job.
+	// longWait is how long a job must have been queued for the reason to be recorded with its assignment.
 	longWait = 5 * time.Second
 	// noteEvery is how often Note records why jobs are waiting.
 	noteEvery = 10.0 // seconds

@@ -32,7 +32,7 @@ type node struct {
 	able   set // the groups whose jobs it could run if it were idle
 
 	slots    int              // free slots
-	free     []entropy.Amount // by the resource's number, without GPUs
+	free     []entropy.Amount // free amount of each resource except GPUs, indexed by Planner.resource
 	gpus     []entropy.Amount // free capacity of each GPU, in the order of devices
 	devices  []entropy.Device
 	takes    map[*need][]bool // cache of the devices that suit each need
@@ -42,12 +42,12 @@ type node struct {
 	fresh    bool // it has gained free capacity since the last Settled
 
 	brakes []*brake.Brake
-	absent float64 // when it was lost or left, in the planner's seconds
+	absent float64 // when it was lost or left, in seconds since Planner.origin
 
-	cached []string // keys of the data of its recent jobs, the newest last
+	cached []string // identifies the data that its recent jobs used, the newest last; see dataKeys
 
 	earmarked map[entropy.JobID]*earmark
-	unsuited  float64 // until when it gets no earmarks, in the planner's seconds
+	unsuited  float64 // it may prefetch no jobs before this time, in seconds since Planner.origin
 
 	acceptsGrants bool
 	pools         []*pool
@@ -85,14 +85,14 @@ type lease struct {
 	preempting  bool // preemption was requested
 	units       float64
 	since       time.Time
-	start       float64 // the since field, in the planner's seconds
+	start       float64 // the since field, in seconds since Planner.origin
 	runTimeout  time.Duration
 	amounts     []amount
 	gpus        []entropy.GPUShare
 	gpuAmount   entropy.Amount // total GPUs, whether or not they are mapped to devices
 
 	kind  jobKind
-	pool  *pool // set only for a grant
+	pool  *pool // set only if the worker queues the job locally; see grant.go
 	waits bool  // queued in its pool, and holding no capacity yet
 }
 
@@ -138,7 +138,7 @@ func (p *Planner) SetWorker(w *entropy.Worker) {
 	n.worker = w
 	p.attachBrakes(n)
 	p.count(n, 1)
-	p.all = true // gates count the whole fleet's slots
+	p.all = true // recheck all workers: the slots open to low priorities depend on the fleet's total
 	n.recount(p)
 	p.changed(n)
 	for _, g := range p.groups {
@@ -249,7 +249,7 @@ func (n *node) trialCopy() *node {
 	return &node{worker: n.worker, slots: n.slots, free: slices.Clone(n.free), gpus: slices.Clone(n.gpus), devices: n.devices, takes: n.takes}
 }
 
-// fits returns the first alternative that the worker has room for, or −1.
+// fits returns the index of the first set of requirements in needs that the worker has room for, or −1.
 func (n *node) fits(needs []need) int {
 	if n.slots < 1 {
 		return -1
