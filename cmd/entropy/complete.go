@@ -17,7 +17,8 @@ import (
 // completionTimeout limits how long shell completion waits for the server.
 const completionTimeout = 2 * time.Second
 
-// completer asks the server for the completions of word. Each may be followed by a tab and a description.
+// completer asks the server for the completions of a partly typed word. Each completion may be followed by a tab and a
+// description.
 type completer func(ctx context.Context, s cli.Client, word string) ([]string, error)
 
 // completion registers shell completion of job, worker and schedule names for every command whose usage mentions
@@ -90,8 +91,8 @@ func complete(a *cli.App, f completer) cobra.CompletionFunc {
 	}
 }
 
-// jobNames returns the IDs of recent jobs and arrays that start with word and, unless
-// word is empty, the numbers and names that do.
+// jobNames returns the IDs of recent jobs and arrays that start with the typed word. If the word is not empty, it also
+// returns the job numbers and names that start with it.
 func jobNames(ctx context.Context, s cli.Client, word string) (all []string, err error) {
 	filters := []entropy.JobFilter{{OmitEnv: true, Search: word, Limit: 50}}
 	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // the Search filter does not match job numbers

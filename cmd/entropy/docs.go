@@ -171,7 +171,7 @@ func unindent(s string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(s, "  "), "\n  ", "\n")
 }
 
-// flagTable lists flags as a Markdown table; "" for none.
+// flagTable formats the visible flags as a Markdown table. It returns "" if there are none.
 func flagTable(flags *pflag.FlagSet) string {
 	var b strings.Builder
 	flags.VisitAll(func(f *pflag.Flag) {

@@ -32,8 +32,8 @@ var subjects = []struct {
 	{"Anomaly detection", analysiscmd.Commands},
 }
 
-// foreignNames lists, for a top-level command, what Docker, kubectl, Slurm, Nomad and
-// others call it. These words get a suggestion; they are not aliases.
+// foreignNames maps a top-level command to its names in Docker, kubectl, Slurm, Nomad and other tools. They are not
+// aliases: a user who types one gets an error that suggests Entropy's command.
 var foreignNames = map[string][]string{
 	"up":        {"start", "init", "dev"},
 	"run":       {"exec", "srun"},
@@ -106,8 +106,8 @@ func rootCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// addVerbAliases applies verbAliases to every command below parent. It skips a word
-// that already has a meaning there, as another subcommand or as an argument.
+// addVerbAliases applies verbAliases to every command below parent. It skips an alias that the command's parent already
+// accepts, either as another subcommand or as an argument.
 func addVerbAliases(parent *cobra.Command) {
 	for _, c := range parent.Commands() {
 		for _, name := range slices.Concat([]string{c.Name()}, c.Aliases) {

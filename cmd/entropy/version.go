@@ -23,10 +23,10 @@ type versionInfo struct {
 // nextRelease is the version under development. scripts/version reads this line.
 const nextRelease = "0.4.0"
 
-// pseudoVersion matches the commit time, hash and state in the version that Go gives an untagged commit.
+// pseudoVersion matches the commit time, commit hash and +dirty suffix in the version that Go gives an untagged commit.
 var pseudoVersion = lazyregexp.New(`[-.](\d{14})-([0-9a-f]{12})(\+dirty)?$`)
 
-// programVersion returns the version of this binary: the linker's, or else the module's.
+// programVersion returns the version that was set at link time or, if none was, the Go module's version.
 func programVersion() string {
 	if version != "" {
 		return strings.TrimPrefix(version, "v")

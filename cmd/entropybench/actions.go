@@ -20,8 +20,9 @@ const (
 	actionCallers = 64   // concurrent requesters, and executor slots
 )
 
-// actions measures actions from the request until the requester has the result. Every step is journaled, the streams
-// are synced, and the executor has a durable spool. The baseline is raw JetStream on the same machine.
+// actions measures the latency and throughput of actions, from the request until the requester has the result.
+// Everything is durable: each step is journaled, the NATS streams are synced to disk, and the executor stores its
+// results on disk. The baseline is raw JetStream on the same machine.
 func actions(ctx context.Context, b *bench) error {
 	dir := filepath.Join(b.dir, "actions")
 	if err := rawStream(ctx, filepath.Join(dir, "raw")); err != nil {
@@ -78,7 +79,8 @@ func act(ctx context.Context, s entropy.Service) (time.Duration, error) {
 	return time.Since(start), err
 }
 
-// rawStream measures the throughput of a synced stream with actionCallers publishers.
+// rawStream measures the throughput of a bare JetStream stream that syncs to disk, with actionCallers concurrent
+// publishers.
 func rawStream(ctx context.Context, dir string) error {
 	raw, err := bus.Start(ctx, bus.Config{Name: "raw", Dir: dir})
 	if err != nil {

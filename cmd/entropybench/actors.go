@@ -43,8 +43,8 @@ func handleParent(ctx context.Context, children int) (int, error) {
 	return children, err
 }
 
-// sleepers measures what sleeping actors cost and how fast they answer, and what waiting for
-// children costs the control plane.
+// sleepers measures the memory use of sleeping actors and how fast they answer a message. It also measures the control
+// plane's CPU time while an actor starts and awaits many children.
 func sleepers(ctx context.Context, b *bench) error {
 	dir := filepath.Join(b.dir, "actors")
 	control, url, err := startControl(ctx, dir)

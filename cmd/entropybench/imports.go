@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// imports measures the control plane's cost per external event, from HTTP until the analyzer has processed it. Events
-// with ascending IDs are appended to the ledger's ID index. Events without an ID get a hash, which scatters them over
-// the whole index.
+// imports measures the control plane's cost per imported event, from the HTTP request until the analyzer has processed
+// the event. It runs once with ascending event IDs, which are appended to the ledger's ID index. It then runs without
+// IDs, so that each event gets a hash as its ID and the writes are scattered over the whole index.
 func imports(ctx context.Context, b *bench) error {
 	for _, ids := range []string{"rising", "no"} {
 		if err := importEvents(ctx, b, ids); err != nil {

@@ -67,7 +67,7 @@ func timeEach(name string, call func() error) error {
 // rateOf prints the calls per second of concurrent callers. The measured time includes a final call to the function
 // passed as "last".
 func rateOf(name string, callers int, call, last func() error) error {
-	const calls = 3200 // two runs fit into one mailbox
+	const calls = 3200 // few enough that the messages of two measurements fit into the actor's mailbox
 	began, errs := time.Now(), make([]error, callers)
 	var running sync.WaitGroup
 	for i := range callers {

@@ -29,8 +29,8 @@ var benches = []struct {
 	{"mail", mail}, {"actors", sleepers}, {"pool", pool},
 }
 
-// replaced maps each deprecated benchmark to the "make bench-peers" rows that replace it. These benchmarks run only on
-// request.
+// replaced maps each deprecated benchmark to the "make bench-peers" rows that replace it. A deprecated benchmark runs
+// only if -only names it.
 var replaced = map[string]string{"http": "handlers", "exec": "true"}
 
 // bench is one run of the program.

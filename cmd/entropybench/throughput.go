@@ -198,6 +198,6 @@ func execs(ctx context.Context, b *bench) error {
 
 func micro(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
-// execSlots is the worker's slot count in the exec benchmark. It far exceeds the number of CPUs, so that each claim,
-// ACK and commit is shared by many jobs.
+// execSlots is the worker's slot count in the exec benchmark. It far exceeds the number of CPUs, so that the worker's
+// requests and the journal's commits each handle many jobs at once.
 const execSlots = 256

@@ -39,8 +39,9 @@ func expectedCommand(args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
-// coverage counts the jobs that got a forecast range, and those that ran shorter or longer than it. Each job starts on
-// submission, and its forecast uses only the jobs that have ended by then.
+// coverage replays a workload and counts the jobs for which a range of durations was forecast. It also counts how many
+// of them ran shorter than that range, and how many longer. Each job starts on submission, and its forecast uses only
+// the jobs that have ended by then.
 func coverage(jobs study.Workload) (stated, below, above int) {
 	m, epoch := peers.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var ending []*entropy.Job // sorted by end time

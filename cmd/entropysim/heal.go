@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropysim/internal/healsim"
 )
 
-// healRun is one fleet of the healing benchmark, with remedies on or off.
+// healRun holds the settings for one row of the self-healing benchmark: a fleet, the number of seeds, and whether
+// remedies, such as quarantining a faulty worker, are applied automatically.
 type healRun struct {
 	healsim.Fleet
 	remedies bool
@@ -182,8 +183,9 @@ func (r *healRun) repaired() string {
 		back[0].text("%.1f"), len(back[0]), back[1].text("%.1f"), len(back[1]))
 }
 
-// blackHoles prints how many jobs fail because of a black hole, a worker that fails every job immediately. It also
-// prints how much the brakes slow down jobs that fail on every worker.
+// blackHoles prints how many jobs fail because of a black hole, a worker that fails every job immediately. The
+// scheduler defends against black holes by throttling assignments to a worker on which jobs keep failing. So blackHoles
+// also prints how much that throttling slows down jobs that fail on every worker.
 func blackHoles(stdout io.Writer, seeds int) {
 	fmt.Fprintf(stdout, "\nOne black hole among three workers, 1,000 jobs of ten minutes; median (worst) of %d runs\n", seeds)
 	for _, slots := range []int{2, 32} {

@@ -26,7 +26,8 @@ it prints the seed, the invariant, the fewest faults that reproduce it, and the 
   entropysim -n 100 -mutant no-fencing      show the effect of a disabled safeguard
 `
 
-// options holds the flags for running histories.
+// options holds the flags for running histories. A history is one simulated run of a cluster, with faults chosen by a
+// seed.
 type options struct {
 	n, parallel, tail int
 	seed              uint64
@@ -159,7 +160,8 @@ func mutantsCommand(ctx context.Context, args []string, stdout, stderr io.Writer
 	return min(missed, exitBroken)
 }
 
-// caught runs up to n histories of a mutant, until one violates an invariant.
+// caught runs up to n simulations with the safeguard m disabled, and stops at the first that violates an invariant. It
+// returns the last report and the number of simulations run.
 func caught(ctx context.Context, m sim.Mutant, n uint64) (r sim.Report, tried uint64) {
 	for tried < n && r.Violation == nil && ctx.Err() == nil {
 		tried++

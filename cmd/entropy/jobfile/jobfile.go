@@ -37,7 +37,7 @@ type Job struct {
 	ID       entropy.JobID `json:"id"`
 	Hold     bool          `json:"hold"`
 	Array    Range         `json:"array"`     // "0-99", "3,7,9", "1-10%2", or one index
-	EachLine string        `json:"each_line"` // a file, relative to the job file: one member for each line
+	EachLine string        `json:"each_line"` // path relative to the job file; each line of that file makes one array member
 	Replace  string        `json:"replace"`
 	Inputs   []string      `json:"inputs"` // files and directories, relative to the job file
 	After    []After       `json:"after"`

@@ -16,7 +16,7 @@ type Setup struct{ Spec *entropy.Setup }
 // UnmarshalJSON reads a command, or the fields of [entropy.Setup].
 func (s *Setup) UnmarshalJSON(b []byte) error {
 	if s.Spec = new(entropy.Setup); json.Unmarshal(b, &s.Spec.Command) == nil {
-		if s.Spec.Command == "" { // an empty string clears the default
+		if s.Spec.Command == "" { // an empty string cancels a setup inherited from the file's defaults
 			s.Spec = nil
 		}
 		return nil
@@ -52,7 +52,8 @@ func (l *Links) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Source is a job whose artifacts are inputs, named as in [After].
+// Source is an entry of input_from: another job whose artifacts become this job's inputs. It refers to that job as
+// [After] does.
 type Source struct{ entropy.Dependency }
 
 // UnmarshalJSON reads the forms of [entropy.ParseInputFrom].

@@ -131,8 +131,8 @@ func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) 
 		IdempotencyKey: f.key, Source: entropy.Source{System: "cli"}, Tags: tags, Attrs: attrs})
 }
 
-// resolveJobs accepts job numbers and names as the targets of the built-in job commands.
-// For any other command, job:17 may be a job of another system and is left alone.
+// resolveJobs replaces job numbers and names in --entity and --each with job IDs. It does so only for the built-in job
+// commands, because for any other command job:17 may refer to a job in another system.
 func (f *requestFlags) resolveJobs(ctx context.Context, a *cli.App, command string) error {
 	if !slices.Contains([]string{"restart_job", "retry_step", "cancel_job"}, command) {
 		return nil
@@ -148,7 +148,7 @@ func (f *requestFlags) resolveJobs(ctx context.Context, a *cli.App, command stri
 			targets[i], err = a.ResolveEntity(ctx, service, target)
 			return err
 		})
-		if entropy.ErrorCode(err) == entropy.CodeForbidden { // a producer may request actions without reading jobs
+		if entropy.ErrorCode(err) == entropy.CodeForbidden { // a producer token can request actions but cannot look up jobs
 			return nil
 		} else if err != nil {
 			return err

@@ -54,8 +54,8 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// NoteElsewhere prints a note if another dead-letter queue is not empty. look returns that queue's length and a hint
-// on how to list it.
+// NoteElsewhere prints a note if the other dead-letter queue is not empty: there is one for actions and one for
+// imported events. The look callback returns the other queue's length and a hint on how to list it.
 func NoteElsewhere(ctx context.Context, a *cli.App, service cli.Client, look func(*entropy.Status) (n int64, where string)) {
 	s, err := service.Status(ctx)
 	if err != nil {

@@ -48,8 +48,8 @@ func analyzerZone(ctx context.Context, a *cli.App) string {
 	return st.Zone
 }
 
-// muteCalendar creates mutes for a calendar's events, copying the entity and step from the given template mute. It
-// replaces the mutes that were created from earlier versions of those events.
+// muteCalendar creates a mute, a period in which anomalies are ignored, for each event in an iCalendar file. The last
+// argument supplies the entity and step to mute. Mutes created from earlier versions of the same events are replaced.
 func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entropy.EntropyMute) error {
 	if zone == "" {
 		zone = analyzerZone(ctx, a)

@@ -34,7 +34,8 @@ var (
 	slashDate = lazyregexp.New(`^\s*(\d{1,2})[/-](\d{1,2})[/-]\d\d`)
 )
 
-// noColumn is the flag value that assigns no column to a role.
+// noColumn is the value of a flag such as --step or --case that tells the command not to use any column for that
+// purpose.
 const noColumn = "none"
 
 // rank scores name by its position in standard: higher is better, and 0 means that it is not listed.
@@ -90,11 +91,13 @@ func (l *preview) order() string {
 
 func (f *field) isTime() bool { return f.filled > 0 && 10*f.time >= 9*f.filled }
 
-// repeats reports whether any value occurs twice, which rules out row numbers. It assumes so for very small samples.
+// repeats reports whether any value occurs more than once, which shows that the field is not a row number. A sample of
+// fewer than five values is too small to tell, so it counts as repeating.
 func (f *field) repeats() bool { return f.Values < f.filled || f.filled < 5 }
 
-// varies returns 1 if a field changes within most cases of several rows, as a step or its time
-// does, and 0 if it is an attribute of the case. Without such cases it returns 1.
+// varies groups the rows by the given case ID field, and considers the cases that have more than one row. It returns 1
+// if f changes within at least half of them, as a step name or a timestamp does. It returns 0 otherwise, which suggests
+// that f describes the case as a whole. If there are no cases to consider, it returns 1.
 func (f *field) varies(cases *field) int {
 	if cases == nil {
 		return 1
@@ -118,9 +121,10 @@ func (l *preview) doubt(format string, args ...any) {
 	l.Doubts = append(l.Doubts, fmt.Sprintf(format, args...))
 }
 
-// pick assigns the given role to the unassigned field with the highest score, and returns the field's name. A nil score
-// excludes a field. Scores are compared lexicographically. Their last element only breaks ties, and a tie is recorded
-// in l.Doubts.
+// pick assigns a role, such as "time" or "step", to the unassigned field with the highest score, and returns the
+// field's name. Scores are compared lexicographically, and a nil score excludes a field. If the two best scores match
+// in all but their last element, the choice is uncertain and pick adds a warning to l.Doubts, except for the roles
+// "entity" and "value".
 func (l *preview) pick(use string, score func(f *field) []int) string {
 	var best, rival *field
 	var most []int

@@ -74,9 +74,9 @@ type importOptions struct {
 	columns                 columns
 	times                   map[string]string
 	separator               string
-	suffix                  string // suffix of the column flags' names, for error messages
+	suffix                  string // "-column" if the flags are named like --time-column; used in error messages
 
-	follow func(io.Reader) *pipe // wraps input that may stay open; nil reads it like a file
+	follow func(io.Reader) *pipe // wraps input that may stay open, such as a pipe; if nil, that input is read like a file
 }
 
 func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []string) error {

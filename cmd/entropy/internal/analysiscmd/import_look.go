@@ -47,11 +47,11 @@ type field struct {
 	Examples []string `json:"examples"`
 
 	seen         map[string]int
-	cells        []string // indexed by record
+	cells        []string // the field's value in each sampled record
 	filled, time int
 
 	numbers, dates, clocks        int  // counts of numeric, date-only and time-only values
-	slashes, dayFirst, monthFirst bool // see noteOrder
+	slashes, dayFirst, monthFirst bool // dates like 03/14/2025 were seen; some must have the day first; some the month
 }
 
 const (

@@ -28,7 +28,7 @@ type pipe struct {
 	drain <-chan time.Time // timer that ends reading; set once ctx is done
 }
 
-// isPipe reports whether a read of in may wait for a writer.
+// isPipe reports whether reading the input may block until a writer sends more data.
 func isPipe(in io.Reader) bool {
 	f, ok := in.(*os.File)
 	if !ok {
@@ -39,7 +39,7 @@ func isPipe(in io.Reader) bool {
 	return err == nil && !info.Mode().IsRegular()
 }
 
-// newPipe starts a goroutine that reads from in until the input ends or done is closed.
+// newPipe starts a goroutine that reads the input until it ends or the done channel is closed.
 func newPipe(ctx context.Context, in io.Reader, flush func() error, done <-chan struct{}) *pipe {
 	p := &pipe{ctx: ctx, flush: flush, chunks: make(chan []byte)}
 	go func() {

@@ -42,7 +42,7 @@ func ReadImportRules(file string) (ingest.Config, error) {
 	return c, nil
 }
 
-// columns names the field that fills each role in an event.
+// columns holds the names of the input fields that supply the parts of an event, such as its time, step and case ID.
 type columns struct {
 	measures
 

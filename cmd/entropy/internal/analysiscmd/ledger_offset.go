@@ -52,7 +52,8 @@ func ledgerOffsetCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// resume sets p.Offset from the partition's newest record in the ledger, which it reads backward.
+// resume sets p.Offset to the offset after the partition's most recently imported record. It finds that record by
+// searching the ledger backward.
 func (p *kafkaPosition) resume(ctx context.Context, in entropy.IngestService) error {
 	first, last, err := ledgerRows(ctx, in)
 	for end := last; err == nil && end >= first && end > 0 && p.Offset == nil; end -= min(end, entropy.MaxIngest) {

@@ -30,8 +30,9 @@ var (
 	jobNames      = lazyregexp.New(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
 )
 
-// recurs reports whether a field names something recurring, such as a job, rather than a case: each value either
-// has many rows or is spread across the file.
+// recurs reports whether a field holds the names of things that run repeatedly, such as nightly jobs, rather than the
+// IDs of single runs (cases). The field must be named like "job" or "pipeline", and its values must on average either
+// fill many rows or be spread across the file.
 func (f *field) recurs() bool {
 	if !jobNames().MatchString(f.Name) || !f.repeats() {
 		return false
@@ -102,11 +103,12 @@ func (l *preview) guessMeasuresByName(m *measures) {
 	}
 }
 
-// isColumn reports whether a flag or a guess names a column.
+// isColumn reports whether its argument is a column name, as opposed to "" (unset) or noColumn.
 func isColumn(column string) bool { return column != "" && column != noColumn }
 
-// guessRest looks for a duration or a value among the unassigned columns. It warns about any leftover column that could
-// reveal a fault. It keeps the roles that the user set, which the last argument holds.
+// guessRest looks for a duration or value column among the unassigned columns. It warns about any leftover column whose
+// analysis could have revealed a fault. The last argument holds the columns that the user chose with flags; those
+// choices are kept.
 func (l *preview) guessRest(c *columns, given columns) {
 	cases := l.used("case")
 	changes := func(f *field) bool { return f.Use == "" && f.filled > 0 && f.Values > 1 && f.varies(cases) == 1 }
@@ -148,8 +150,9 @@ func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bo
 	}
 }
 
-// span uses the difference between the time column and a second time field as the duration, if one of them is nearly
-// always earlier. The earlier one becomes the time column, unless a flag chose the columns.
+// span checks whether the time column and a second time field hold the start and end of each step, that is, whether one
+// of them is nearly always earlier. If so, their difference is used as the duration. The earlier field then becomes the
+// time column, unless a flag chose the time or duration column.
 func (l *preview) span(c *columns, second *field, given columns) {
 	first := l.used("time")
 	if first == nil || first.Name != c.time {
@@ -199,8 +202,8 @@ func (m measures) durationAttr() (attr, unit string) {
 	return "latency_sec", "seconds"
 }
 
-// addTo extends r to copy the measures into the tags and attributes that the analyzer reads, and to drop columns
-// that would override them.
+// addTo extends the import rule r to copy the outcome, duration and value columns into the tags and attributes that the
+// analyzer reads. The rule also drops any other columns that the analyzer would read in their place.
 func (m measures) addTo(r *ingest.Rule) {
 	attrs := map[string]string{}
 	if isColumn(m.outcome) {

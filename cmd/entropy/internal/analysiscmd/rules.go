@@ -142,7 +142,8 @@ func causes(m map[string]int64) string {
 	return cli.Dash(strings.Join(all, ", "))
 }
 
-// states summarizes a rule's non-idle entities: the state of the first, and the number of others.
+// states summarizes the entities for which a rule is in a state other than idle. It names the first with its state, and
+// counts the others.
 func states(all []entropy.RuleEntityState) string {
 	if len(all) == 0 {
 		return "-"

@@ -30,7 +30,8 @@ DIR contains one or more published data sets: nab/, cdrift/ and hdfs/hdfs_2pct_t
 Their sources are listed in docs/analysis/accuracy.md. Without DIR, only synthetic months
 without faults are scored.`
 
-// alarmScore is one row of the output: a metric at the quiet and the sensitive setting.
+// alarmScore is one row of the output. It holds one metric, measured both with the default (quiet) setting and with
+// --sensitive.
 type alarmScore struct {
 	Set       string  `json:"set"`
 	Measure   string  `json:"measure"`

@@ -120,7 +120,8 @@ func groupSuffix(g *entropy.DeviationGroup) string {
 		g.Count, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 }
 
-// noteSilence warns about analyzer problems, and about silent sources, whose events are not reported as late.
+// noteSilence warns about analyzer problems, and about sources that have stopped sending events. While a source is
+// silent, the analyzer does not report its events as late.
 func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService) {
 	st, err := service.Entropy(ctx, false)
 	if err != nil {
@@ -180,7 +181,7 @@ func stateWords(d *entropy.Deviation) string {
 		return "open"
 	}
 	if d.Ended == analyzer.EndedCame && d.Channel == analyzer.Missing && d.CaseID() == "" {
-		return "resumed" // the event may belong to the next run rather than the missing one
+		return "resumed" // the event that arrived may belong to the next run rather than to the missed one
 	}
 	return cli.Dash(cli.Printable(d.Ended))
 }

@@ -66,7 +66,7 @@ func (f *offlineFlags) service(a *cli.App) (entropy.EntropyService, error) {
 	return a.Connect()
 }
 
-// muteOffline mutes the events of the calendar in a local analysis.
+// muteOffline makes a local analysis ignore anomalies during the events in the --calendar file.
 func (f *offlineFlags) muteOffline(a *cli.App, service entropy.EntropyService) error {
 	c, err := readCalendar(a, f.muted, f.zone)
 	if err != nil {
@@ -80,8 +80,8 @@ func (f *offlineFlags) muteOffline(a *cli.App, service entropy.EntropyService) e
 	return nil
 }
 
-// inconclusiveError returns the error that replaces an empty result when the files may have been
-// misread, or nil.
+// inconclusiveError returns an error if the files may have been misread, and nil otherwise. Callers report this error
+// instead of claiming that the files contain no anomalies.
 func (f *fileFlags) inconclusiveError() error {
 	if len(f.doubts) == 0 {
 		return nil

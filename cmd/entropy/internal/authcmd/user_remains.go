@@ -15,7 +15,8 @@ import (
 // listedJobs limits how many of a removed user's jobs are listed.
 const listedJobs = 20
 
-// noteRemains lists the schedules and the unfinished jobs and actions of a revoked token's holder.
+// noteRemains prints what the holder of a revoked token leaves behind: schedules, unfinished jobs and unfinished
+// actions.
 func noteRemains(ctx context.Context, a *cli.App, t *entropy.TokenInfo) error {
 	service, err := a.Connect()
 	if err != nil {

@@ -31,7 +31,7 @@ type App struct {
 
 	Global GlobalFlags // set when the command line is parsed
 
-	failure int  // exit code from FailsWith; if 0, the code depends on the error
+	failure int  // exit code from the command's FailsWith annotation; if 0, the code depends on the error
 	started bool // the command has started; earlier errors are usage errors
 }
 
@@ -61,8 +61,8 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	return a.fail(ctx, err)
 }
 
-// Command makes run the implementation of c and returns c. Errors that occur before run is called are reported as
-// usage errors.
+// Command sets the run callback as the implementation of c, and returns c. Errors that occur before the callback starts
+// are reported as usage errors.
 func (a *App) Command(c *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
 	c.DisableFlagsInUseLine = true
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -75,7 +75,7 @@ func (a *App) Command(c *cobra.Command, run func(ctx context.Context, args []str
 	return c
 }
 
-// ClientCommand is like Command, but connects to the control plane first and passes the client to run.
+// ClientCommand is like Command, but connects to the control plane first and passes the client to the callback.
 func (a *App) ClientCommand(c *cobra.Command, run func(ctx context.Context, service Client, args []string) error) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := a.Connect()

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-// OnControlData makes c's --data flag default to [connect.Finder.ControlDir]. The command must be fully built.
+// OnControlData makes c's --data flag default to the local control plane's data directory
+// ([connect.Finder.ControlDir]). It wraps c.RunE, which must already be set.
 func (a *App) OnControlData(c *cobra.Command) *cobra.Command {
 	return a.defaultData(c, func(f *connect.Finder) (string, error) {
 		dir, err := f.ControlDir()
@@ -21,7 +22,8 @@ func (a *App) OnControlData(c *cobra.Command) *cobra.Command {
 	})
 }
 
-// OnWorkerData makes c's --data flag default to [connect.Finder.WorkerDir]. The command must be fully built.
+// OnWorkerData makes c's --data flag default to the local worker's data directory ([connect.Finder.WorkerDir]). It
+// wraps c.RunE, which must already be set.
 func (a *App) OnWorkerData(c *cobra.Command) *cobra.Command {
 	return a.defaultData(c, (*connect.Finder).WorkerDir)
 }

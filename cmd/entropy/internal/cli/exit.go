@@ -42,8 +42,8 @@ var exitCodes = map[entropy.Code]int{
 	entropy.CodeInternal:     ExitError,
 }
 
-// FailsWith is the annotation for commands that pass on a job's exit code. Its value is the exit code to use for any
-// failure of the command itself.
+// FailsWith is a cobra annotation key for commands, such as "entropy run", that exit with their job's exit code. The
+// annotation's value is the exit code to use when the command itself fails.
 const FailsWith = "fails-with"
 
 // Outcome is an error that reports a result, such as a failed job, through a specific exit code. It does not mean

@@ -33,8 +33,9 @@ func JobRef(j *entropy.Job) string {
 	return strconv.FormatUint(j.Number, 10)
 }
 
-// ExactJobRef is like [JobRef], but for use in a suggested command that changes the job. If the number is also another
-// job's ID, it returns the number in the quoted form '#17'.
+// ExactJobRef is like [JobRef], but never returns a reference that could select a different job. Use it when suggesting
+// a command that changes the job. If j's number is also another job's ID, it returns the number in the quoted form
+// '#17'.
 func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 	ref := JobRef(j)
 	if ref == string(j.ID) {
@@ -46,12 +47,12 @@ func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 	return ref
 }
 
-// ResolveJob returns the ID of the job or array that ref names. It tries, in this
-// order: an ID, a job number (17; 17.3 or 17_3 for member 3 of array 17), a shortened ID
-// and a name. "#17" is only ever a number. A whole generated ID costs no request.
+// ResolveJob returns the ID of the job or array that ref names. It tries, in this order: an ID, a job number (17; 17.3
+// or 17_3 for member 3 of array 17), a shortened ID and a name. "#17" is only ever a number. A complete generated ID is
+// returned without asking the control plane.
 //
-// If nothing matches and ref could be an ID, it is returned unchanged, so that the
-// caller's own request reports the missing job. An ambiguous ref is a CodeConflict.
+// If nothing matches and ref could be an ID, it is returned unchanged, so that the caller's own request reports the
+// missing job. An ambiguous ref yields a CodeConflict error.
 func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
 	id, invalid := entropy.JobID(ref), entropy.ValidateID("job ID", ref)
 	if ref == "" || generatedID().MatchString(ref) {
@@ -110,9 +111,9 @@ func (a *App) ResolveEntity(ctx context.Context, s Client, entity string) (strin
 	return entropy.Entity(kind, string(id)), err
 }
 
-// ListByEntity calls list, which filters by *entity and returns how many items it found. If it
-// found none and the entity names a job by number or name, list is called again with the ID.
-// The literal entity goes first because job:17 may be a job of another system.
+// ListByEntity calls the list function, which must filter by *entity and return the number of items found. If it finds
+// none and *entity refers to a job by number or name, ListByEntity rewrites *entity with the job's ID and calls the
+// function again. The entity is tried as typed first, because job:17 may refer to a job in another system.
 func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int, error)) error {
 	if n, err := list(); n > 0 || err != nil || *entity == "" {
 		return err
@@ -157,11 +158,11 @@ func jobByNumber(ctx context.Context, s Client, ref string) (entropy.JobID, erro
 	return "", nil
 }
 
-// jobByName returns the only job or array with a name, or "" if there is none. The retries of an
-// array count as that array.
+// jobByName returns the only job or array with the given name, or "" if there is none. The retries of an array count as
+// that array.
 func (a *App) jobByName(ctx context.Context, s Client, name string) (entropy.JobID, error) {
 	var found []entropy.JobID
-	oldest := make(map[entropy.JobID]entropy.JobID) // maps an original array to its oldest remaining run; retention may have removed the original
+	oldest := make(map[entropy.JobID]entropy.JobID) // maps each original job or array to itself or, if it was pruned, to its oldest remaining retry
 	filter := entropy.JobFilter{OmitEnv: true, Name: name, Limit: 50}
 	for {
 		page, err := s.Jobs(ctx, filter)
@@ -195,7 +196,7 @@ func (a *App) jobByName(ctx context.Context, s Client, name string) (entropy.Job
 	}
 }
 
-// ambiguousName returns the error that lists the newest jobs with a name.
+// ambiguousName returns the error for a name that several jobs share. The error lists the newest of those jobs.
 func (a *App) ambiguousName(ctx context.Context, s Client, name string, ids []entropy.JobID) error {
 	var list []string
 	for _, id := range ids[:min(len(ids), maxCandidates)] {
@@ -213,7 +214,7 @@ func (a *App) ambiguousName(ctx context.Context, s Client, name string, ids []en
 }
 
 // ResolveJobs is like [App.ResolveJob] for many jobs, and retries during an outage. The result has one ID for each ref.
-// IDs that users chose are checked in batches.
+// To save requests, refs that look like custom IDs (set with --id) are looked up in batches.
 func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entropy.JobID, error) {
 	known := existingIDs(ctx, s, refs)
 	p := a.NewPatience(SendPatience)
@@ -233,8 +234,9 @@ func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entro
 	return ids, nil
 }
 
-// existingIDs returns the refs that are IDs of existing jobs, using one request per batch. It skips a batch that
-// contains any other ref, or is too small to be worth a request.
+// existingIDs looks up the refs that look like custom job IDs, using one request per batch, and returns those that it
+// could confirm. It leaves out a whole batch if any ref in it is not an existing job's ID, or if the batch is too small
+// to be worth a request.
 func existingIDs(ctx context.Context, s Client, refs []string) map[string]entropy.JobID {
 	const smallestBatch = 8
 	var plain []entropy.JobID

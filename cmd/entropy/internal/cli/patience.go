@@ -84,7 +84,8 @@ func (p *Patience) Do(ctx context.Context, call func() error) error {
 	}
 }
 
-// Patiently returns the result of call, which it retries for up to [SendPatience] as [Patience.Do] does.
+// Patiently runs the given function and returns its result. During an outage it retries for up to [SendPatience], as
+// [Patience.Do] does.
 func Patiently[T any](ctx context.Context, a *App, call func() (T, error)) (result T, err error) {
 	err = a.NewPatience(SendPatience).Do(ctx, func() (err error) {
 		result, err = call()

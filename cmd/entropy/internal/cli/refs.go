@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
-// maxRefs bounds the jobs that one command takes.
+// maxRefs limits the number of jobs that can be passed to one command.
 const maxRefs = 100_000
 
 // RefsHelp is the text appended to the help of commands that take jobs as arguments.

@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
-// verbSynonyms maps the subcommand names of other tools to ours, best match first.
-// Words that stand for one particular command belong in its SuggestFor field.
+// verbSynonyms maps the subcommand names of other tools to ours, best match first. These apply under every parent
+// command. A synonym for only one command belongs in that command's SuggestFor field instead.
 var verbSynonyms = map[string][]string{
 	"get": {"show", "ls"}, "describe": {"show"}, "inspect": {"show"}, "info": {"show"}, "view": {"show"}, "status": {"show", "ls"},
 	"ls": {"show"}, "list": {"show"}, "show": {"ls"},
@@ -35,7 +35,7 @@ var flagSynonyms = map[string]string{
 // explain rewrites an error that cobra raised while it parsed the command line of c,
 // and adds a suggestion if a command or flag looks misspelled.
 func explain(c *cobra.Command, err error) error {
-	// An unknown command comes first: the flags after it were meant for that command.
+	// Report an unknown command before any flag error, because the flags after it were meant for that command.
 	if unknown := unknownCommand(c, c.Flags().Args()); unknown != nil {
 		return unknown
 	}
@@ -76,8 +76,8 @@ func valueProblem(e *pflag.InvalidValueError) string {
 	return "expected an integer"
 }
 
-// unknownCommand returns an error if the first of args can only be a subcommand of c
-// and there is none of that name.
+// unknownCommand returns an error if args[0] is neither one of c's subcommands nor a valid argument for c. It returns
+// nil if c has no subcommands.
 func unknownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 || !c.HasSubCommands() || TakesArgument(c, args[0]) || Subcommand(c, args[0]) != nil {
 		return nil
@@ -124,7 +124,7 @@ func suggestCommand(c *cobra.Command, word string) *cobra.Command {
 		return sub
 	}
 	var names []string
-	var nested []*cobra.Command // "drain" for "worker drain"
+	var nested []*cobra.Command // matches one level further down, such as "worker drain" for the word "drain"
 	for _, sub := range c.Commands() {
 		if sub.Hidden {
 			continue
@@ -156,8 +156,9 @@ func synonym(c *cobra.Command, word string) *cobra.Command {
 	return nil
 }
 
-// suggestForNoun handles a verb after a command that exists in both singular and plural,
-// as in "job stop 17", "jobs ls" and "workers drain w1". It returns "" for other commands.
+// suggestForNoun suggests a command when the user typed an unsupported verb after a command that has both a singular
+// and a plural form. For example, it suggests "entropy cancel" for "job stop 17", "entropy jobs" for "jobs ls", and
+// "entropy worker drain" for "workers drain w1". It returns "" if it has no suggestion.
 func suggestForNoun(c *cobra.Command, verb string) string {
 	if !c.HasParent() {
 		return ""
@@ -199,7 +200,7 @@ func suggestFlag(c *cobra.Command, name string) string {
 
 // closest returns the name for which the given word is a likely typo or abbreviation, or "" if there is none.
 func closest(word string, names []string) string {
-	// Two swapped letters are the commonest typo, but count as two edits below.
+	// Two swapped letters are the commonest typo, but spelling.Closest counts them as two edits.
 	for i := 1; i < len(word); i++ {
 		if swapped := word[:i-1] + word[i:i+1] + word[i-1:i] + word[i+1:]; slices.Contains(names, swapped) {
 			return swapped
@@ -232,7 +233,8 @@ func UsageLine(c *cobra.Command) string {
 	return line
 }
 
-// helpCommand replaces cobra's, which prints the general help for an unknown topic.
+// helpCommand returns a "help" command that reports an unknown topic as a usage error. Cobra's own help command would
+// print the general help instead.
 func (a *App) helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "help [COMMAND]", Short: "Show the help for a command", DisableFlagsInUseLine: true,

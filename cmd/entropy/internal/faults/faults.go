@@ -34,7 +34,7 @@ type Node struct {
 	log string // file for the node's output after a restart
 
 	mu      sync.Mutex
-	argv    []string // the agent's command line, for restarting it
+	argv    []string // command line of the node's main process, for restarting it
 	env     []string
 	cwd     string
 	stopped []int // PIDs that were sent SIGSTOP
@@ -79,8 +79,9 @@ var roles = []string{"worker", "control", "up", "supervisor"}
 
 func fields(b []byte) []string { return strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00") }
 
-// processes returns the PID of the node's agent, or 0 if it is not running, and the PIDs of all its processes. Those
-// are the entropy processes that name the data directory or have a file open in it, and their descendants.
+// processes returns the PID of the node's main process (its agent), or 0 if that is not running. It also returns the
+// PIDs of all the node's processes. These are the entropy processes that have the data directory in their arguments or
+// a file open in it, together with their descendants.
 func (n *Node) processes() (agent int, all []int, err error) {
 	dirs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -191,7 +192,7 @@ func (n *Node) Kill() error {
 // Stop freezes all of the node's processes with SIGSTOP.
 func (n *Node) Stop() error { return n.freeze(false) }
 
-// Cut simulates a network partition by freezing only the agent. Its jobs keep running.
+// Cut simulates a network partition by freezing only the node's main process. The node's jobs keep running.
 func (n *Node) Cut() error { return n.freeze(true) }
 
 func (n *Node) freeze(agentOnly bool) error {
@@ -291,7 +292,7 @@ func (n *Node) Heal() error {
 	return n.start()
 }
 
-// start restarts the agent with its original arguments, environment and working directory.
+// start restarts the node's main process with its original arguments, environment and working directory.
 func (n *Node) start() error {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 )
 
 // attention fetches the problems that need an operator's attention. With an older control plane it falls back to the
-// alarms in status. A failure is reported in Unchecked, so that the status is still shown.
+// alarms in status. If the request fails, the error goes into the result's Unchecked list, so that the caller can still
+// show the rest of the status.
 func attention(ctx context.Context, service cli.Client, status *entropy.Status) entropy.Attention {
 	alarms := entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}
 	a, err := service.Attention(ctx)
@@ -25,8 +26,8 @@ func attention(ctx context.Context, service cli.Client, status *entropy.Status) 
 	return alarms
 }
 
-// attentionLines returns one line for each concern and each failed check. It lists at most
-// limit concerns, and counts the others.
+// attentionLines returns one line for each problem that needs attention, and one for each check that could not be run.
+// Problems beyond the given limit are only counted.
 func attentionLines(a *entropy.Attention, limit int) []string {
 	var lines []string
 	shown := a.Concerns[:min(len(a.Concerns), limit)]

@@ -191,7 +191,8 @@ func newest(members []entropy.Member, name string) *entropy.Member {
 	return found
 }
 
-// checkNames reports live workers that share a name or, through a cloned data directory, an identity.
+// checkNames reports live workers that share a name, and those that share a node ID because a data directory was
+// cloned.
 func checkNames(members []entropy.Member) []Check {
 	names, ids := map[string][]string{}, map[string][]string{}
 	for _, m := range members {

@@ -71,7 +71,7 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 			if given("executor") {
 				now.Executor = entropy.CommandExecutor(executor)
 			}
-			withdrawn := given("executor") && now == entropy.CommandPolicy{} // no settings remain, so "*" applies again
+			withdrawn := given("executor") && now == entropy.CommandPolicy{} // no settings remain, so the default policy ("*") applies again
 			if p.Commands[args[0]] = now; reset || withdrawn {
 				delete(p.Commands, args[0])
 			}

@@ -141,7 +141,7 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 	return line
 }
 
-// relayRow formats the lag of an outbox sink.
+// relayRow formats how far a destination of the journal's events, such as the NATS bus, lags behind the journal.
 func relayRow(r *entropy.RelayStatus) string {
 	line := r.Sink + ": up to date"
 	if r.Lag > 0 {

@@ -148,11 +148,12 @@ func readKeys(ctx context.Context, from *os.File, to chan<- string) {
 	}
 }
 
-// topTimeout limits each of the two fetches of a refresh: the view's data and the attention list.
+// topTimeout limits each of the two steps of a screen refresh: fetching the current view's data, and fetching the
+// problems that need attention.
 const topTimeout = 5 * time.Second
 
-// refresh fetches the data for the current view. The attention list is fetched last and with its own timeout, because a
-// slow reply to it does not mean that the connection is lost.
+// refresh fetches the data for the current view, and then the list of problems that need attention. That list has its
+// own timeout, so that a slow reply is not reported as a lost connection.
 func (t *top) refresh(ctx context.Context) {
 	if err := t.fetchView(ctx); err != nil {
 		t.message = "not connected: " + entropy.AsError(err).Message

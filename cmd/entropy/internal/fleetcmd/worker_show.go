@@ -63,7 +63,8 @@ func jobsOn(ctx context.Context, service cli.Client, id entropy.WorkerID) ([]*en
 	return append([]*entropy.Job{}, slices.DeleteFunc(active, func(j *entropy.Job) bool { return !runsOn(j, id) })...), err
 }
 
-// runsOn reports whether the current attempt of a job, or one of its nodes, is on a worker.
+// runsOn reports whether a job's current attempt runs on the given worker. For a multi-node job, any of its nodes
+// counts.
 func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
 	a := j.LastAttempt() // the API does not send Job.Lease
 	return a != nil && (a.WorkerID == id || slices.ContainsFunc(a.Members, func(m entropy.JobMember) bool { return m.WorkerID == id }))

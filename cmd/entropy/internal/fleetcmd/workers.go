@@ -98,7 +98,8 @@ func WorkerState(w *entropy.Worker) string {
 	return s
 }
 
-// alarmWords summarizes a worker's alarms without their evidence, as in ",failing for tenant lab".
+// alarmWords returns the kind and tenant of each alarm about a worker's job results, as in ",failing for tenant lab".
+// It omits the alarms' details.
 func alarmWords(w entropy.WorkerID, open []entropy.Alarm) (words string) {
 	for _, a := range open {
 		if tenant, ok := strings.CutPrefix(a.Subject, string(w)+"/"); ok && (entropy.IsPeerChannel(a.Kind) || a.Kind == alarms.Braked || a.Kind == alarms.Hanging) {

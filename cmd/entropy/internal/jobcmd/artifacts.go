@@ -67,7 +67,7 @@ type jobFiles struct {
 	ref     string            // job reference for hints
 	folder  string            // relative to the output directory; "" for a single job
 	paths   map[string]string // destination by artifact name, if it differs from the name
-	attempt int               // 0 for the job's result
+	attempt int               // the unsuccessful attempt that produced the files, or 0 for the job's final result
 	files   []entropy.Artifact
 	notes   []string // notes on the last attempt, such as omitted files
 	deleted bool
@@ -285,8 +285,8 @@ func wantedJobs(ctx context.Context, a *cli.App, service cli.Client, args []stri
 	return jobs, names, nil
 }
 
-// hasArtifact reports whether any of the jobs, their attempts or their members has an
-// artifact with this name. Such a file takes precedence over a job's number or name.
+// hasArtifact reports whether any of the jobs, their attempts or their members has an artifact with this name. If so, a
+// command-line argument with that name means the artifact, even if it is also a job's number or name.
 func hasArtifact(ctx context.Context, service cli.Client, jobs []*entropy.Job, name string) bool {
 	isFile := func(f entropy.Artifact) bool { return f.Name == name }
 	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {

@@ -69,8 +69,8 @@ func (s batchStore) Open(ctx context.Context, file *shipped.Source) (io.ReadClos
 	})
 }
 
-// merge combines the shipped directories of jobs. A job whose files were deleted is skipped with a note. It is an error
-// if that applies to all the jobs.
+// merge combines the changes that the jobs made to their copies of the working directory. A job whose files were
+// deleted is skipped with a note, but it is an error if the files of all the jobs were deleted.
 func (s batchStore) merge(ctx context.Context, jobs []*entropy.Job) (*shipped.Merge, error) {
 	m := &shipped.Merge{Store: s}
 	some := slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.FilesDeletedAt == nil })
@@ -88,7 +88,8 @@ func (s batchStore) merge(ctx context.Context, jobs []*entropy.Job) (*shipped.Me
 	return m, nil
 }
 
-// noteFiles prints warnings about a directory and the notes of its jobs, each once.
+// noteFiles prints the given warnings about a batch job's working directory, followed by the notes on each job's last
+// attempt. It skips a note that repeats a warning or an earlier note.
 func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 	said := map[string]bool{}
 	for _, text := range warnings {
@@ -105,7 +106,8 @@ func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 	}
 }
 
-// noteDirectory reports the conflicts and losses in the shipped directory of a job that has ended.
+// noteDirectory warns about conflicting writes and lost files after a batch job has ended. It applies only to jobs
+// whose working directory was shipped (uploaded).
 func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
 	if !shipped.Is(&j.Spec) || w.quiet && w.original || j.FilesDeletedAt != nil { // sbatch --wait reports conflicts when it fetches the files
 		return
@@ -124,8 +126,8 @@ func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
 	noteFiles(w.a, jobs, slices.Concat(merged.Notes, state.Conflicts))
 }
 
-// mayConflict reports whether an array's members may have written conflicting files. It avoids the full check, which
-// costs one request per member.
+// mayConflict reports whether an array's members may have written conflicting files. If it returns false, the caller
+// can skip merging the members' file lists, which costs one request per member.
 func mayConflict(jobs []*entropy.Job) bool {
 	sums := map[string]string{}
 	for _, j := range jobs {

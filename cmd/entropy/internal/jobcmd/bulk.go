@@ -63,8 +63,9 @@ func appendNumbers(numbers []uint64, list string) ([]uint64, error) {
 	return numbers, nil
 }
 
-// changeCommand configures c to change jobs. It passes jobs given as arguments to the "named" callback, and applies r
-// to jobs selected by flags.
+// changeCommand sets up c as a command that changes jobs, such as cancel or hold. If the user gives jobs as arguments,
+// the command passes them to the callback. If the user selects jobs with flags, it sends r as a bulk request for those
+// jobs.
 func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
 	var f selectFlags
 	f.register(c)
@@ -100,8 +101,8 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 	})
 }
 
-// bulk sends a bulk request page by page, or only counts the matches if the "do" argument is false. It retries each
-// page during an outage, which the operation ID makes safe. The first error sets the exit code.
+// bulk sends a bulk request page by page, or only counts the matches if the "do" argument is false. During an outage it
+// retries each page; the request's operation ID makes the retries idempotent. The first error sets the exit code.
 func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) error {
 	service, err := a.Connect()
 	if err != nil {

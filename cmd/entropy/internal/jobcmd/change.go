@@ -102,10 +102,10 @@ func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *sub
 }
 
 // warnOfRerun warns if an earlier retry of the job has succeeded or is still unfinished. It also warns if the job is an
-// array member that succeeded, because a retry does not replace such a member.
+// array member that succeeded, because the array then keeps the original result and ignores the retry's.
 func warnOfRerun(ctx context.Context, a *cli.App, service cli.Client, index *reruns.Index, id entropy.JobID) {
 	switch j, err := service.Job(ctx, id); {
-	case err != nil || j.Array != nil: // the retry reports the error, and skips an array's retried members
+	case err != nil || j.Array != nil: // the retry request itself reports errors, and skips array members that were already retried
 	case j.State == entropy.Succeeded && j.Spec.Array != nil:
 		a.Notef("warning: member %s has succeeded, so its array keeps that result, and the retry's is only under the new ID; "+
 			"to get all results in one array, submit it again", id)

@@ -76,7 +76,7 @@ func (w *waiter) noteExpected(ctx context.Context, id entropy.JobID) {
 		return
 	}
 	j, err := w.service.Job(ctx, id)
-	if err != nil || j.Expected == nil { // the wait itself reports errors
+	if err != nil || j.Expected == nil { // the caller's Wait request reports errors
 		return
 	}
 	text := ExpectedOf(j.Expected, w.a.Now())

@@ -16,8 +16,9 @@ import (
 // maxTraced bounds the dependencies that explain looks up for one job.
 const maxTraced = 200
 
-// improveFixes rewrites the commands that an explanation proposes. A retry waits for the current runs of its dependencies, so
-// it would fail at once if one of those did not succeed. If array is not nil, the job is a member that represents that array.
+// improveFixes makes the commands that an explanation suggests more specific. In particular, a plain retry would fail
+// at once if one of the job's dependencies has not succeeded, so improveFixes suggests retrying that dependency
+// instead. If array is not nil, the job is a member that was chosen to represent that array.
 func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entropy.Explanation, array *entropy.Job) {
 	if !slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Fix != "" }) {
 		return
@@ -51,7 +52,8 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 	}
 }
 
-// improveRetry rewrites the fix for a failed or canceled job. The subject of a retry is that job or its array.
+// improveRetry rewrites c.Fix, the command suggested for the failed or canceled job j, and returns notes for the user.
+// The subject argument is what the user should retry: either j or its array.
 func (t *tracer) improveRetry(ctx context.Context, c *entropy.Hurdle, j, subject *entropy.Job) (notes []string) {
 	if subject != j && strings.HasPrefix(c.Fix, "entropy retry ") {
 		c.Fix = strings.TrimSuffix(c.Fix, string(j.ID)) + "--dependents " + t.ref(subject)
@@ -70,9 +72,10 @@ func (t *tracer) improveRetry(ctx context.Context, c *entropy.Hurdle, j, subject
 	return notes
 }
 
-// lostDirectory reports whether a batch job failed because its working directory was deleted when another job's attempt
-// ended, or because its dependencies' files are gone. A retry would need the same directory. Only the worker's message
-// tells these failures apart.
+// lostDirectory reports whether a batch job failed because its working directory is no longer available, in which case
+// a retry would fail too. Either the files that it should inherit from its dependencies are gone, or it ran in another
+// job's temporary directory, which was deleted when that job's attempt ended. The second case can be recognized only
+// from the text of the worker's message.
 func lostDirectory(j *entropy.Job) bool {
 	if shipped.Is(&j.Spec) {
 		return j.Reason == entropy.ReasonArtifact && j.ExitCode == nil && j.Signal == "" // it could not get its dependencies' files
@@ -128,8 +131,9 @@ func (t *tracer) fix(ctx context.Context, j *entropy.Job) string {
 	return "entropy retry --dependents " + strings.Join(t.roots, " ")
 }
 
-// trace collects the root causes of j's failure. It returns a job that no retry can make
-// run: its dependency is gone, or it was canceled and so retry --dependents skips it.
+// trace follows j's unsuccessful dependencies back to the jobs that failed first, and adds those to t.roots. If it
+// meets a job that no retry can make run, it returns that job. This happens if the job's dependency no longer exists,
+// or if the job was canceled, because "retry --dependents" skips canceled jobs.
 func (t *tracer) trace(ctx context.Context, j *entropy.Job) (stuck *entropy.Job) {
 	root := true
 	for _, d := range entropy.SubmittedDependencies(j.Spec.After) {

@@ -12,10 +12,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// shownChildren is how many children entropy job lists.
+// shownChildren limits the number of child jobs that "entropy job" lists.
 const shownChildren = 20
 
-// mailboxOf describes an actor's mailbox; "" for any other job.
+// mailboxOf describes an actor's mailbox. It returns "" for a job that is not an actor.
 func mailboxOf(j *entropy.Job) string {
 	if !j.Spec.Actor || j.Array != nil {
 		return ""

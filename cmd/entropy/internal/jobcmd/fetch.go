@@ -36,7 +36,7 @@ type fetcher struct {
 	unflushed []draft             // small files that wait for the next flush
 	written   chan *arrival       // downloaded files, in order of arrival
 	parents   map[string]*os.Root // created directories; the first maxOpenParents stay open
-	fresh     *entropy.Artifact   // a file that cannot be resumed
+	fresh     *entropy.Artifact   // a file whose download could not be resumed and must start over
 }
 
 // arrival is a downloaded file. Its done channel receives the result of writing it.
@@ -251,7 +251,7 @@ func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 		return nil
 	}
 	d.done = w.done
-	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch/2 { // half the limit, because two batches are open at a time
+	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch/2 { // half the limit, because one batch fills while another syncs
 		f.startFlush()
 	}
 	return nil

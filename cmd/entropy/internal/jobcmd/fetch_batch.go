@@ -52,8 +52,9 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 	return fetchEntries(ctx, store, cli.JobRef(j), dir, entries, losers)
 }
 
-// withoutUndone drops the entries that the user fetched earlier and has since changed or deleted. Entries written by
-// the requested jobs themselves are kept.
+// withoutUndone drops the entries that the user fetched earlier and has since changed or deleted, so that this fetch
+// does not bring them back. That applies only to entries inherited from dependencies: those that the requested jobs
+// wrote themselves are kept.
 func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.Job, merged *shipped.Merge, entries []shipped.Entry) []shipped.Entry {
 	record, _ := readFetchRecord(dir) // fetchEntries warns if it cannot use the record
 	asked := map[string]bool{}
@@ -76,8 +77,9 @@ func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.
 	return entries
 }
 
-// fetchEntries writes entries to dir. It overwrites a local file only if the entry was derived from that version, or
-// if that version lost a conflict.
+// fetchEntries writes entries to dir. It overwrites a local file only if the job's version was derived from the local
+// content, or if the local content is among losers, the versions that lost a write conflict. Otherwise the job's
+// version is saved under slurm-NUMBER.files.
 func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -95,7 +97,7 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 			placed, kept = append(placed, e), append(kept, e.Path)
 		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
 			placed = append(placed, e)
-		case e.Kind == tree.Link && !staysInside(&e): // skipped; the job's notes report it
+		case e.Kind == tree.Link && !staysInside(&e): // skip a link that points outside dir; the job's notes mention it
 		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local)):
 			if placed = append(placed, e); e.Kind == tree.File {
 				files = append(files, e)
@@ -131,7 +133,8 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 	return restoreTimes(dir, slices.Concat(files, others, placed))
 }
 
-// isKept reports whether a local file is one of the versions that lost a conflict.
+// isKept reports whether a local file matches one of the versions that lost a write conflict. Such a file is safe to
+// overwrite, because the fetch saves the losing versions under other paths.
 func isKept(losers []shipped.Entry, local *shipped.Entry) bool {
 	return slices.ContainsFunc(losers, func(e shipped.Entry) bool { return e.SHA256 == local.SHA256 && e.Source.Name == local.Path })
 }

@@ -18,13 +18,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// fetchRecord records the entries that were fetched into one local directory. Entries are keyed by their mark, which
-// identifies one job's write. The record is an append-only file in the user's cache, so that several commands can
-// fetch at once.
+// fetchRecord remembers which files of batch jobs were fetched into one local directory, so that later commands can
+// tell which of them the user has changed. Entries are keyed by their mark ([shipped.Entry.Mark]), a unique ID for one
+// job's write to one path. The record is an append-only file in the user's cache, so that several commands can fetch at
+// once.
 type fetchRecord struct {
 	dir, file string
 	id        string             // inode and creation time of the directory now at dir
-	followed  map[string]string  // maps a mark to that of its last fetched descendant
+	followed  map[string]string  // maps a write's mark to the mark of the last fetched write that was based on it
 	entries   map[string]fetched // by mark
 	local     map[string]string  // cached results of the version method, by path
 }
@@ -33,9 +34,9 @@ type fetchRecord struct {
 type fetched struct {
 	Mark string `json:"mark"`
 	Path string `json:"path"`
-	Left string `json:"left"`           // the local version after the fetch; if Gone, the local modification time
+	Left string `json:"left"`           // Entry.Version of the local file after the fetch; if Gone, its modification time instead
 	Gone bool   `json:"gone,omitempty"` // the job deleted the file
-	Copy bool   `json:"copy,omitempty"` // an extra copy in member-N or shipped.AsideDir
+	Copy bool   `json:"copy,omitempty"` // the file is an extra copy, in a member-N or slurm-NUMBER.files directory
 
 	Dir     string   `json:"dir"` // see fetchRecord.id
 	Follows []string `json:"follows,omitempty"`
@@ -105,7 +106,8 @@ func (r *fetchRecord) modified(name string) string {
 	return strconv.FormatInt(info.ModTime().UnixNano(), 36)
 }
 
-// version returns the version of a local file, or "" if there is none. It reads each file once.
+// version returns an identifier of a local file's content ([shipped.Entry.Version]), or "" if the file does not exist.
+// It reads each file only once.
 func (r *fetchRecord) version(ctx context.Context, name string) string {
 	if r.local[name] == "" {
 		if e := localEntry(ctx, r.dir, name); e != nil {
@@ -124,8 +126,8 @@ func (r *fetchRecord) changed(ctx context.Context, f fetched) bool {
 	return r.version(ctx, f.Path) != f.Left
 }
 
-// undone reports whether the user has changed or deleted every fetched entry that has one of the given marks. It
-// returns false if none of those entries was fetched.
+// undone reports whether the user has changed or deleted all the fetched files that came from the given writes, which
+// are identified by [shipped.Entry.Mark]. It returns false if none of those writes was fetched.
 func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool) {
 	for _, mark := range marks {
 		if f, ok := r.entries[mark]; ok && f.Dir == r.id {
@@ -137,8 +139,8 @@ func (r *fetchRecord) undone(ctx context.Context, marks ...string) (undone bool)
 	return undone
 }
 
-// mayReplace reports whether e was derived from the local file and may overwrite it. It returns false if the file
-// matches only because the user or a later job reverted it.
+// mayReplace reports whether a job's file e may overwrite the local file, which requires that e was derived from the
+// local content. It returns false if the local file has that content only because the user or a later job reverted it.
 func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) bool {
 	if later, ok := r.entries[r.followed[e.Mark()]]; ok && later.Dir == r.id && later.Left == local.Version() {
 		return false
@@ -146,7 +148,8 @@ func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) b
 	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
 }
 
-// FetchedCopies returns the paths of the extra copies that fetches have made in dir, if they are unchanged.
+// FetchedCopies returns the paths of the extra copies that earlier fetches left in dir, such as the versions that lost
+// a write conflict. It omits copies that the user has changed since.
 func FetchedCopies(ctx context.Context, dir string) map[string]bool {
 	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
 	paths := map[string]bool{}
@@ -158,7 +161,8 @@ func FetchedCopies(ctx context.Context, dir string) map[string]bool {
 	return paths
 }
 
-// ChangedSinceFetch returns the sorted marks of the entries that were fetched to dir and then changed or deleted.
+// ChangedSinceFetch finds the files that were fetched into dir and that the user then changed or deleted. It returns
+// the sorted IDs ([shipped.Entry.Mark]) of the writes that produced them.
 func ChangedSinceFetch(ctx context.Context, dir string) (marks []string) {
 	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
 	for mark, f := range record.entries {
@@ -170,8 +174,8 @@ func ChangedSinceFetch(ctx context.Context, dir string) (marks []string) {
 	return marks
 }
 
-// PassedOn returns the entries that a batch job's dependents would currently inherit. It reads all waiting jobs in
-// the dependency chain.
+// PassedOn returns the file changes that a job would currently inherit if it depended on the batch job j. To find them,
+// it reads every job in j's dependency chain that is still waiting.
 func PassedOn(ctx context.Context, a *cli.App, j *entropy.Job) ([]shipped.Entry, error) {
 	service, err := a.Connect()
 	if err != nil {

@@ -35,7 +35,8 @@ func (f *fetcher) mayResume(l *jobFiles, at int) bool {
 	return err == nil
 }
 
-// resume completes a file from local data and advances *at. If it cannot, it marks the file for a full download.
+// resume finishes the file at index *at by reusing what an earlier download left on disk, and advances *at. If that
+// data is unusable, it marks the file to be downloaded from the start.
 func (f *fetcher) resume(ctx context.Context, l *jobFiles, at *int) error {
 	file := &l.files[*at]
 	name := l.pathOf(file.Name)

@@ -33,7 +33,8 @@ func (d *draft) within(root *os.Root) (_ *os.Root, part, name string) {
 // maxOpenParents bounds the directories that stay open.
 const maxOpenParents = 64
 
-// makeParent makes a directory, and returns it if it is kept open.
+// makeParent creates a directory. It returns an open handle for it, or nil if the directory is the root or too many are
+// already open.
 func (f *fetcher) makeParent(name string) (dir *os.Root, err error) {
 	dir, made := f.parents[name]
 	if made || name == "." {
@@ -78,7 +79,8 @@ func (f *fetcher) startFlush() {
 	})
 }
 
-// publish closes a draft and renames it into place. If err, the result of syncing it, is not nil, it removes the draft.
+// publish closes a downloaded temporary file and renames it into place. The err argument is the result of syncing the
+// file; if it is not nil, publish removes the file instead.
 func (f *fetcher) publish(d draft, err error) error {
 	if err = errors.Join(err, d.file.Close()); err == nil {
 		root, part, name := d.within(f.root)

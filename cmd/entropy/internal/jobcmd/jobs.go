@@ -133,8 +133,9 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 	return err
 }
 
-// fullPage lists jobs up to the filter's limit. The control plane may return short pages
-// for a user, and an older one ignores User and Since, so both are checked here.
+// fullPage lists jobs up to the filter's limit. When filtering by user it may need several requests, because the
+// control plane can then return short pages. It also applies the User and Since filters itself, because an older
+// control plane ignores them.
 func fullPage(ctx context.Context, service cli.Client, filter entropy.JobFilter) (all entropy.JobPage, err error) {
 	check := entropy.JobFilter{User: filter.User, Since: filter.Since}
 	for limit := filter.Limit; ; {
@@ -244,8 +245,8 @@ func attemptOf(j *entropy.Job) string {
 	return strconv.Itoa(j.Attempt)
 }
 
-// WorkerOf returns the worker that has or last had a job, or all workers of a
-// multi-node job. It returns "" if the job was never assigned.
+// WorkerOf returns the name of the worker to which a job is or was last assigned. For a multi-node job it returns the
+// first worker and the number of others, as in "w1 +3". It returns "" if the job was never assigned.
 func WorkerOf(j *entropy.Job) string {
 	if a := j.LastAttempt(); a != nil && len(a.Members) > 0 {
 		return workersOf(a)

@@ -190,7 +190,7 @@ func (l *logReader) follow(ctx context.Context, q entropy.LogQuery, later bool) 
 			l.a.Notef("attempt %d of job %s:", newest, q.JobID)
 			q.Attempt, q.Offset = newest, 0
 		case !live:
-			return l.read(ctx, q) // a late result may have added output
+			return l.read(ctx, q) // the worker may have delivered more output after the attempt ended
 		}
 	}
 }

@@ -81,7 +81,8 @@ func (l *logReader) membersOf(ctx context.Context, id entropy.JobID, attempt int
 	return of, err
 }
 
-// maxMergedLine is the length at which a line is split. A progress bar may never write a newline.
+// maxMergedLine is the length in bytes beyond which an unfinished line is written out. Without this limit, a progress
+// bar that never writes a newline would be buffered without bound.
 const maxMergedLine = 1 << 20
 
 // lineWriter buffers output into complete lines and adds a prefix to each.

@@ -36,7 +36,8 @@ func newLogPrinter(a *cli.App, service cli.Client, f logsFlags) *logPrinter {
 	return p
 }
 
-// job prints both streams of a job, or with --stderr only that stream, to standard output.
+// job copies a job's stdout and stderr to the corresponding local streams. With --stderr it copies only the job's
+// stderr, to local stdout.
 func (p *logPrinter) job(ctx context.Context, id entropy.JobID) error {
 	if p.flags.stderr {
 		return p.stream(ctx, p.a, id, "stderr", p.stdout)

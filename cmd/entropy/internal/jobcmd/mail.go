@@ -147,7 +147,8 @@ var errPollTimeout = errors.New("timed out")
 // pollGrace is how long the last request of a poll may take beyond the timeout.
 const pollGrace = 5 * time.Second
 
-// poll calls try, a long-poll request, at least once and until it returns true. A timeout of 0 means no limit.
+// poll repeats a long-poll request, the try callback, until it returns true or the timeout expires. It makes at least
+// one request. A timeout of 0 means no limit.
 func poll(ctx context.Context, a *cli.App, timeout time.Duration, try func(ctx context.Context, wait time.Duration) (bool, error)) error {
 	end, limited := time.Now().Add(timeout), ctx
 	if timeout > 0 {

@@ -80,8 +80,9 @@ func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self en
 
 var errUnchanged = errors.New("the counter stays as it is")
 
-// receiveNext prints the next message and advances the read position. It does not lock the position while waiting,
-// because "entropy reply" needs the lock, so it starts over if another command has moved the position.
+// receiveNext waits for the next message, prints it, and advances the attempt's read position. It does not hold the
+// position's lock while it waits, because "entropy reply" needs that lock too. Another command may therefore move the
+// position meanwhile, in which case receiveNext starts over.
 func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
 	chosen, end := q.After != nil, time.Now().Add(timeout)
 	var confirmed bool // the control plane has recorded the timeout
@@ -138,8 +139,8 @@ func endOfWait(q *entropy.MailQuery, page *entropy.MailPage) error {
 	return nil
 }
 
-// takeMail prints m and advances the read position to it. It returns errUnchanged if another command moved the
-// position first, unless the user set it with --after.
+// takeMail prints m and advances the read position to it. If another command has moved the position since q was sent,
+// it prints nothing and returns errUnchanged. That check is skipped for a position that the user chose with --after.
 func takeMail(ctx context.Context, a *cli.App, s entropy.ActorService, q *entropy.MailQuery, m *entropy.Mail, chosen bool) error {
 	counter, from, to, body := receivedCounter, q.After, m.Number, m.Body
 	if m.Ended != "" {
@@ -159,7 +160,7 @@ func takeMail(ctx context.Context, a *cli.App, s entropy.ActorService, q *entrop
 
 var errNoMoreMail = errors.New("all children have ended, and all messages are read")
 
-// position returns one of the attempt's counters, or nil.
+// position returns the mailbox read position stored in the named counter, or nil if this attempt has not set it.
 func position(a *cli.App, counter string) (last *uint64, err error) {
 	err = submit.ChangeCounter(a, counter, func(old *uint64) (uint64, error) {
 		last = old

@@ -22,7 +22,8 @@ func registerOriginal(s *pflag.FlagSet, original *bool) {
 	s.BoolVar(original, "original", false, "use an array's original members, and ignore their retries")
 }
 
-// withRetries returns a copy of an array whose state includes its members' retries. It returns other jobs unchanged.
+// withRetries returns a copy of the array j, with its state updated to reflect the retries of its members. It returns
+// any other job unchanged.
 func withRetries(j *entropy.Job) *entropy.Job {
 	if j.Array == nil || j.Array.Retries == nil {
 		return j
@@ -54,8 +55,8 @@ func retriesOf(j *entropy.Job) string {
 	return strings.Join(ids, ", ")
 }
 
-// followRetries returns a finished job once its retries, if any, have finished too. Otherwise it waits up to limit
-// for them and returns nil.
+// followRetries takes a finished job and returns it, unless it is an array whose members are still being retried. In
+// that case it waits for the retries, up to the given limit, and returns nil so that the caller polls again.
 func (w *waiter) followRetries(ctx context.Context, j *entropy.Job, limit time.Duration) (*entropy.Job, error) {
 	if w.original || j.Array == nil || j.State == entropy.Succeeded {
 		return j, nil
@@ -109,8 +110,9 @@ func followMember(ctx context.Context, service cli.Client, j *entropy.Job) (*ent
 	return service.Job(ctx, current[0].ID) // job listings omit the attempt history
 }
 
-// noteRetried prints the retry of an unsuccessful member, or the members of a retried array that still have not
-// succeeded. The note is optional, so errors are ignored.
+// noteRetried prints a note about the retries of an unsuccessful job. For an array member, it names the job that
+// retried it. For an array with retries, it lists the members that still have not succeeded. The note is optional, so
+// errors are ignored.
 func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
 	if w.original {
 		return
@@ -134,7 +136,8 @@ func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
 	}
 }
 
-// noteLeftovers warns of files in the directories of retried members that are not their results.
+// noteLeftovers checks the download directory of each array member that ran more than once. It warns about files there
+// that are not among the member's results, because they may have been downloaded from a failed attempt.
 func noteLeftovers(a *cli.App, dir string, all []jobFiles) {
 	var extra []string
 	for _, l := range all {

@@ -40,8 +40,8 @@ const runExample = `  entropy run -- nvidia-smi
   entropy run --gpus 1 -- python3 train.py --epochs 1
   zcat data.gz | entropy run -- sort | gzip > sorted.gz`
 
-// exitFabric is the exit code of run when Entropy failed, rather than the job's command. Docker and timeout(1) use the
-// same convention.
+// exitFabric is the exit code of "entropy run" when the failure is in Entropy rather than in the job's command. Docker
+// and timeout(1) use the same convention.
 const exitFabric = 125
 
 func runCommand(a *cli.App) *cobra.Command {
@@ -137,7 +137,7 @@ type runner struct {
 	interrupts    int            // number of interrupts so far
 }
 
-// explainWaitAfter is how long a job may wait before run prints the reason.
+// explainWaitAfter is how long a job may wait before "entropy run" prints the reason.
 const explainWaitAfter = 2 * time.Second
 
 // signalDebounce is the window in which repeated signals count as one: timeout(1) signals both the process and its group.

@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
-// runRetryTimeout is how long run retries during an outage of the control plane or the job's worker. It is long because
-// the job keeps running, and the user can interrupt the wait.
+// runRetryTimeout is how long "entropy run" keeps retrying during an outage of the control plane or the job's worker.
+// It is long because the job keeps running, and the user can interrupt the wait.
 const runRetryTimeout = time.Hour
 
 // stream holds the state of the local end of the tunnel to a job.

@@ -29,7 +29,7 @@ func (t *tally) note(done int) {
 	}
 }
 
-// say shows a text instead of the count.
+// say replaces the progress bar with the given text.
 func (t *tally) say(text string) {
 	t.drawn = true
 	fmt.Fprintf(t.to, "\r\x1b[K%s", text)

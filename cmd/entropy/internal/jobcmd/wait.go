@@ -62,7 +62,8 @@ const (
 	// manyRound is the long-poll timeout for several jobs. It is short because finished jobs are printed only when
 	// the call returns.
 	manyRound = 2 * time.Second
-	// answerSlack lets the last call outlast the timeout, so that its reply is not lost.
+	// answerSlack is how long the last long-poll request may run past the user's timeout, so that its reply is not
+	// lost.
 	answerSlack = 3 * time.Second
 )
 
@@ -166,8 +167,9 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 	return rest, ctx.Err()
 }
 
-// inOrder reports an actor's jobs in the order in which they ended in the journal. It returns the arrays, whose
-// retries may still be running, and the jobs that are unfinished at the deadline.
+// inOrder is used when an actor waits for several jobs. It prints them in the order in which the journal recorded their
+// ends. It returns the IDs that the caller must still wait for: jobs that are unfinished at the deadline, and all
+// arrays, because their members' retries may still be running.
 func (w *waiter) inOrder(ctx context.Context, ids []entropy.JobID) ([]entropy.JobID, error) {
 	limited, cancel := context.WithTimeout(ctx, w.left(math.MaxInt64))
 	defer cancel()

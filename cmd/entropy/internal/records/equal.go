@@ -5,9 +5,10 @@ import (
 	"encoding/binary"
 )
 
-// Equals counts, for each item of a file, the identical items before it. It identifies items by an 8-byte hash and
-// uses at most 128 MiB. Beyond maxKnown distinct items, counters are shared: a count may then be too high, but the
-// same item never gets the same count twice.
+// Equals counts how many times each record of a file has already occurred, so that an import can treat identical lines
+// as separate events. It identifies records by an 8-byte hash and uses at most 128 MiB. Beyond maxKnown distinct
+// records, different records share counters. A count may then be too high, but the same record never gets the same
+// count twice.
 type Equals struct {
 	slots []slot
 	n     int

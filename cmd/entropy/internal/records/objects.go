@@ -153,7 +153,8 @@ func (o *objects) add(n int, b []byte) {
 	o.ready = append(o.ready, Record{Line: n, Data: bytes.Clone(b)})
 }
 
-// errWrapped means that the object is a wrapper, and that the reader is now inside its array.
+// errWrapped means that the object only wraps an array of records, as in {"Records": [...]}, and that the reader is now
+// inside that array.
 var errWrapped = errors.New("a wrapper")
 
 // balanced reads the rest of an object whose first byte was consumed. If byRow is set, it stops at the end of the
@@ -209,8 +210,8 @@ var (
 		"messageType": true, "owner": true, "logGroup": true, "logStream": true}
 )
 
-// wraps reports whether b, the part of an object before an array, is the start of a wrapper: it has only known keys,
-// and the array holds objects.
+// wraps reports whether the object being read only wraps an array of records, as in {"Records": [...]}. b holds the
+// object's text up to the array. A wrapper has only known keys in b, and its array holds objects.
 func (o *objects) wraps(b []byte) bool {
 	head, colon := bytes.CutSuffix(bytes.TrimRight(b, " \t\n"), []byte(":"))
 	var keys map[string]json.RawMessage

@@ -69,7 +69,7 @@ func (r *Reader) Next() (Record, error) { return r.next() }
 // About describes anything unusual about the file's encoding or dialect, or returns "".
 func (r *Reader) About() string { return strings.Join(r.about, ", ") }
 
-// NewReader returns a Reader for in. It detects the format and encoding unless o specifies them.
+// NewReader returns a Reader for the given input. It detects the format and encoding unless o specifies them.
 func NewReader(in io.Reader, o Options) (*Reader, error) {
 	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, AnyBytes: true})
 	if err != nil {

@@ -117,7 +117,8 @@ func findDialect(sample []string) dialect {
 	return best
 }
 
-// value matches a cell without stray separators or quotes, which would suggest the wrong dialect.
+// value matches a cell that contains no stray separators or quotes. Cells that do contain them suggest that the dialect
+// is wrong.
 var value = lazyregexp.New(`^[^;|\t"]*$`)
 
 // score rates how well d fits the sample, and sets d.width.
@@ -211,7 +212,8 @@ func (r *Reader) csv(l *lines, sep string) error {
 	return nil
 }
 
-// header reads the column names. It skips and counts any title rows before them, which have mostly empty cells.
+// header reads the column names. It skips any title rows above them, which it recognizes by their mostly empty cells,
+// and returns the number of rows skipped.
 func (t *table) header() (titles int, err error) {
 	for ; ; titles++ {
 		at, cells, err := t.read()

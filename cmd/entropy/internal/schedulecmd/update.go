@@ -59,7 +59,8 @@ func updateCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// changeJob applies the flags and argv to the schedule's current job, and stores the result in the given schedule update.
+// changeJob applies the flags and the new command (argv) to the schedule's current job, and stores the result in the
+// given schedule update.
 func changeJob(ctx context.Context, a *cli.App, job *submit.Template, change *entropy.ScheduleSpec, argv []string) error {
 	old, err := schedule(ctx, a, change.Name, 0)
 	if err != nil {

@@ -30,7 +30,8 @@ func warnOfRootFiles(a *cli.App, data, location string) {
 	}
 }
 
-// backupPaths returns a location's directory or, if it also holds other files, only the entries of the backups.
+// backupPaths returns the paths that belong to the backups in a location. That is the directory itself if it holds
+// nothing else, and otherwise only the entries in it that backups create.
 func backupPaths(location string) (paths []string) {
 	entries, _ := os.ReadDir(location) // an S3 location yields no entries
 	for _, e := range entries {

@@ -38,9 +38,9 @@ var pathKeys = []string{
 // mapKeys are the keys of KEY=VALUE flags, which also take a map.
 var mapKeys = []string{"label", "resource"}
 
-// overrides maps a key to the other flags (--NAME) and the environment variables that set
-// the same thing, and therefore take precedence over it. XDG_STATE_HOME is not among them:
-// it only changes the default of --data.
+// overrides maps a configuration file key to the environment variables and differently named flags (--NAME) that
+// control the same setting. If one of those is set, the key is ignored. XDG_STATE_HOME is not listed, because it only
+// changes the default of --data.
 type overrides map[string][]string
 
 var (
@@ -59,7 +59,7 @@ var (
 	}
 )
 
-// configFile applies the file of --config to the flags of a command.
+// configFile sets a command's flags from the YAML file named by --config.
 type configFile struct {
 	yamlfile.Decoder
 	app       *cli.App
@@ -74,8 +74,9 @@ type setting struct {
 	values []*yaml.Node
 }
 
-// withConfig adds --config to c, which must already have been passed to [cli.App.Command]. The valid keys are the
-// flags of owner: c itself, or the command whose file c shares. Keys that c has no flag for are ignored.
+// withConfig adds --config to c, which must already have been passed to [cli.App.Command]. The flags of the owner
+// command define the valid keys. The owner is usually c itself, but a subcommand such as "worker doctor" reads the file
+// of "worker". Valid keys for which c has no flag are ignored.
 func withConfig(a *cli.App, c, owner *cobra.Command, o overrides) *cobra.Command {
 	f := &configFile{app: a, owner: owner, overrides: o}
 	usage := "read settings from this YAML `FILE`; its keys are the flag names"
@@ -96,8 +97,8 @@ func withConfig(a *cli.App, c, owner *cobra.Command, o overrides) *cobra.Command
 	return c
 }
 
-// apply sets each flag that is in the file, unless the command line or the environment
-// overrides it. Such a flag then counts as changed.
+// apply sets each flag that is in the file, unless the command line or the environment overrides it. A flag set from
+// the file counts as Changed, as if it had been given on the command line.
 func (f *configFile) apply(flags *pflag.FlagSet) error {
 	settings, err := f.read()
 	if err != nil {
@@ -285,7 +286,8 @@ func (f *configFile) set(flags *pflag.FlagSet, flag *pflag.Flag, n *yaml.Node) e
 	return f.errorAt(n, "%s: %v", flag.Name, err)
 }
 
-// path resolves a path against the directory of the file, and ~ as a shell would. URLs stay as they are.
+// path resolves a relative path against the configuration file's directory, and expands ~ as a shell would. It returns
+// URLs unchanged.
 func (f *configFile) path(text string) (string, error) {
 	switch {
 	case text == "" || filepath.IsAbs(text) || strings.Contains(text, "://"):

@@ -18,8 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// clusterMarker is the path of the marker file, taken from the variable systemd.MarkerVariable, or "" outside a
-// service. The file holds the identity of the machine that created it.
+// clusterMarker is the path of a file whose existence shows that this host's control plane service has run before. The
+// file lies outside the data directory and holds the identity of the machine that created it. The path comes from the
+// environment variable named by systemd.MarkerVariable, and is "" outside a service.
 type clusterMarker string
 
 // markerOf returns the marker of the service that uses a data directory, if there is one.
@@ -43,7 +44,7 @@ func (m clusterMarker) check(data string) error {
 	if _, err := os.Stat(filepath.Join(data, fabric.JournalFile)); !errors.Is(err, fs.ErrNotExist) || !m.exists() {
 		return nil
 	}
-	if r, _ := plane.ReadRecord(data); r != nil && !r.Leads() { // a standby gets its journal from its partner
+	if r, _ := plane.ReadRecord(data); r != nil && !r.Leads() { // a standby gets its journal from the active control plane
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeConflict, "the cluster's data is missing: this service has run before, but %s has no journal", data).
@@ -57,7 +58,8 @@ func (m clusterMarker) machine() (id machineIdentity, ok bool) {
 	return id, ok
 }
 
-// checkMachine refuses to serve on a clone, which would run the original's jobs again and take its workers.
+// checkMachine returns an error if the marker file was created on another machine, which suggests that this one is a
+// clone. A cloned control plane would run the original's jobs again and take its workers.
 func (m clusterMarker) checkMachine() error {
 	if id, ok := m.machine(); !ok || !id.differsFrom(identifyMachine(filepath.Dir(string(m)))) {
 		return nil

@@ -18,8 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// asServer prepares a command that runs a server. The command notifies systemd when it has started, and refuses to run
-// as root in the data directory of a service that has its own account.
+// asServer wraps a command that runs a server, so that it notifies systemd once it has started. The wrapped command
+// also refuses to run as root in the data directory of a non-root service, because the service could not use the files
+// that root would create.
 func asServer(a *cli.App, c *cobra.Command) *cobra.Command {
 	run := c.RunE
 	return a.Command(c, func(ctx context.Context, args []string) error {
@@ -50,13 +51,14 @@ func accountOf(u systemd.Unit) runas.Account {
 	return account
 }
 
-// asOwner makes a command that writes in --data create its files for the owner of the data.
+// asOwner wraps a command that writes to the --data directory. If root runs it on data that belongs to another account,
+// it re-executes itself as that account, so that new files get the right owner.
 func asOwner(a *cli.App, c *cobra.Command) *cobra.Command {
 	run := c.RunE
 	return a.Command(c, func(_ context.Context, args []string) error {
 		dir := c.Flag("data").Value.String()
 		owner, restores := ownerOf(a, dir), c.Name() == "restore"
-		if restores && os.Geteuid() == 0 && dir != "" { // a restore also writes in the service's backups
+		if restores && os.Geteuid() == 0 && dir != "" { // a restore also writes to the backup location, which the service uses
 			if control, _, own := restoreTarget(systemd.Own(a.Env), dir); own != "" {
 				owner = accountOf(control)
 			}
@@ -97,10 +99,11 @@ func restoreTarget(m systemd.Manager, dir string) (control, standby systemd.Unit
 	return control, standby, own
 }
 
-// adviceVariable carries [startAdvice] across restartAs, after which the process cannot see root's services.
+// adviceVariable names the environment variable that passes the result of [startAdvice] to the process that restartAs
+// executes. That process is no longer root, so it cannot see root's services to work out the advice itself.
 const adviceVariable = "_ENTROPY_START_ADVICE"
 
-// startAdvice returns the command that starts the control plane in a directory.
+// startAdvice returns the shell command that the user should run to start a control plane on the data in dir.
 func startAdvice(a *cli.App, dir string, restored bool) string {
 	if advice := a.Env(adviceVariable); advice != "" {
 		return advice
@@ -114,7 +117,7 @@ func startAdvice(a *cli.App, dir string, restored bool) string {
 		return "entropy control --data " + cli.ShellWords([]string{dir})
 	}
 	var steps []string
-	if standby.InUse() { // restored data is a control plane's, so the standby's service refuses it
+	if standby.InUse() { // the standby service would reject restored data, which is that of an active control plane
 		steps = append(steps, m.Advice("systemctl", "disable --now", standby.Name))
 	}
 	sudo := "sudo "

@@ -86,7 +86,8 @@ func freeSpaceFinding(dir string, free, total int64) finding {
 	return finding{"disk", levelOK, text, ""}
 }
 
-// examineJournal checks that the journal is readable and not superseded. It is safe while the control plane runs.
+// examineJournal checks that the journal is readable, and that no newer control plane is known to have taken over. It
+// is safe to call while the control plane runs.
 func examineJournal(ctx context.Context, dir string) []finding {
 	path := filepath.Join(dir, fabric.JournalFile)
 	r, err := journal.OpenReader(ctx, path)

@@ -6,7 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// examinePower reports workers that have evacuated themselves, and failing UPS or battery monitors.
+// examinePower reports workers that have stopped taking jobs on their own, for example after a power loss. It also
+// reports workers whose UPS or battery monitoring fails.
 func examinePower(workers []entropy.WorkerInfo) (out []finding) {
 	for i := range workers {
 		w := &workers[i]

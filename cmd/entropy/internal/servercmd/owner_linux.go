@@ -12,10 +12,10 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
-// restartAs replaces this process, which is root, with the same command run by the owner of a
-// data directory. Every file that it creates is then the owner's, even if it is killed. It keeps
-// root's access to files, because the user may have named a key or a backup that only root can open.
-// It returns only on failure.
+// restartAs re-executes the current command, which is running as root, as the owner of a data directory. Every new file
+// then belongs to that owner from the start, even if the process is killed midway. The process keeps root's access to
+// files (CAP_DAC_OVERRIDE), because the user may have named a key or a backup that only root can open. restartAs
+// returns only on failure.
 func restartAs(owner runas.Account, dir, advice string) error {
 	args := slices.Clone(os.Args)
 	end := slices.Index(args, "--")

@@ -33,7 +33,7 @@ If it cannot be sure that it has all acknowledged work, the promotion dissolves 
 // promotion is the output of "entropy promote".
 type promotion struct {
 	Position string          `json:"position"`       // journal position at which the promoted plane continues
-	Held     []entropy.JobID `json:"held,omitempty"` // see fabric.HeldByTakeover
+	Held     []entropy.JobID `json:"held,omitempty"` // --no-retry jobs put on hold because they may already have run; see fabric.HeldByTakeover
 }
 
 func promoteCommand(a *cli.App) *cobra.Command {
@@ -99,7 +99,8 @@ func promotionRisk(r *plane.Record) string {
 	return "this plane is behind; what " + other + " acknowledged alone will be lost"
 }
 
-// examineRole reports a data directory's role in a synchronous pair. It works even if neither control plane is serving.
+// examineRole reports a data directory's role in a synchronous pair, that is, a control plane and a standby started
+// with --sync. It works even if neither of them is serving.
 func examineRole(dir string) []finding {
 	r, err := plane.ReadRecord(dir)
 	switch {

@@ -127,7 +127,8 @@ func startedText(started []entropy.JobID) string {
 		"If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n", started)
 }
 
-// heldText lists the jobs that a restore or promotion holds, if any.
+// heldText lists the --no-retry jobs that a restore or promotion put on hold because they may already have run. It
+// returns "" if there are none.
 func heldText(held []entropy.JobID) string {
 	return jobsText("\nThese --no-retry jobs may already have run, so the control plane holds them. "+
 		"Check each one,\nthen run entropy release JOB or entropy cancel JOB:\n", held)

@@ -99,7 +99,8 @@ func joinPair(ctx context.Context, a *cli.App, client *entropy.Client, conf fabr
 	return a.Printf("copying from %s; entropy status shows when failover is ready\n", client.Server())
 }
 
-// standbyStartGrace is how long a standby must run before it counts as started. Its first copy can take hours.
+// standbyStartGrace is how long a standby must run before it tells systemd that it has started. It does not wait for
+// its first complete copy of the data, which can take hours.
 const standbyStartGrace = 3 * time.Second
 
 // replicate runs an asynchronous standby.

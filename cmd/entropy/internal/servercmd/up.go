@@ -82,7 +82,7 @@ func up(ctx context.Context, a *cli.App, cc fabric.ControlConfig, wc fabric.Work
 		wc.Name, workerErr = fabric.DefaultWorkerName(wc.DataDir)
 	}
 	if workerErr == nil {
-		// Scripts submit as soon as they see the greeting, so it waits until the worker has registered.
+		// Scripts submit as soon as they see the greeting, so print it only after the worker has registered.
 		workerErr = runWorker(systemd.OnReady(working, func() { greet(a, control, wc) }), wc, allowSleep)
 	}
 	stopServing()

@@ -115,8 +115,8 @@ func verify(ctx context.Context, data string, journalOnly bool) (*verification, 
 	return v, v.withContent(ctx, reader, data)
 }
 
-// withContent verifies the journal and reads the whole artifact store. It looks for the
-// artifacts of every job and attempt as the journal replays them.
+// withContent verifies the journal and reads the whole artifact store. While replaying the journal, it checks that the
+// store has the artifacts of every job and attempt.
 func (v *verification) withContent(ctx context.Context, reader *journal.Reader, data string) error {
 	gone, err := fabric.FilesGoneBefore(data)
 	if err != nil {

@@ -273,7 +273,8 @@ func runWorker(ctx context.Context, conf fabric.WorkerConfig, allowSleep bool) e
 	return unlessStopped(ctx, worker.Run(ctx))
 }
 
-// exitUnconfigured is EX_CONFIG of sysexits.h, and the unit's RestartPreventExitStatus.
+// exitUnconfigured is EX_CONFIG from sysexits.h. The worker's systemd unit lists it in RestartPreventExitStatus, so
+// systemd does not restart a worker that exits with it.
 const exitUnconfigured = 78
 
 // withoutRestart converts err to an exit code after which systemd does not restart the service. It is used when a
@@ -307,8 +308,8 @@ func joinTokenFile(a *cli.App, server, data string) (string, error) {
 	return file, nil
 }
 
-// checkTokenFile returns the token file to use, given the one that the user named. A worker
-// that has joined authenticates with its own key, so its token may have been deleted.
+// checkTokenFile validates the join token file that the user named, and returns its path. If the file is missing but
+// the worker has already joined, it returns "" and no error, because such a worker authenticates with its own key.
 func checkTokenFile(file, data string) (string, error) {
 	_, err := os.Stat(file)
 	missing := errors.Is(err, fs.ErrNotExist)

@@ -20,8 +20,9 @@ const addressInterval = 2 * time.Second
 
 var errControlMoved = errors.New("the control plane on this host has a new address")
 
-// followLocalControl runs a worker. If its control plane is the one on this host, it reopens the
-// worker whenever a new --listen changes the address or turns TLS on. Jobs keep running.
+// followLocalControl runs a worker. If the worker uses the control plane on this host, followLocalControl watches that
+// control plane's URL, which changes when a new --listen moves it or turns TLS on. It then reopens the worker with the
+// new URL. Jobs keep running.
 func followLocalControl(ctx context.Context, a *cli.App, conf fabric.WorkerConfig, allowSleep bool) error {
 	dir, err := a.Finder().ControlDir()
 	published := func() string {

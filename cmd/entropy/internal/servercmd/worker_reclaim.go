@@ -30,7 +30,8 @@ account, or as root.`
 const (
 	// packagedData is the data directory of the systemd unit.
 	packagedData = "/var/lib/entropy-worker"
-	// shutdownLinger is how long the evacuation outlasts its deadline if the host does not shut down after all.
+	// shutdownLinger applies if a shutdown is announced but does not happen. The worker then takes jobs again this long
+	// after the evacuation's deadline.
 	shutdownLinger = 5 * time.Minute
 )
 
@@ -139,8 +140,8 @@ func endReclaim(a *cli.App, f *localFlags) error {
 	})
 }
 
-// beforeShutdownCommand is what the systemd unit runs when the host shuts down. It is given all
-// of the worker's flags, because they may contain --data.
+// beforeShutdownCommand is what the systemd unit runs when the host shuts down. The unit passes it all of the worker's
+// flags, because they may include --data; it ignores those it does not know.
 func beforeShutdownCommand(a *cli.App) *cobra.Command {
 	var f localFlags
 	c := &cobra.Command{Use: "before-shutdown", Short: "Evacuate the worker on this machine until it is restarted", Args: cobra.ArbitraryArgs,

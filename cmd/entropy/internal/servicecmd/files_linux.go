@@ -32,8 +32,8 @@ const (
 	packagedProgram = "/usr/bin/entropy"
 )
 
-// installChecked installs the files and checks the machine. An existing installation is also
-// checked first, so that a refusal does not replace its program or units.
+// installChecked installs the files and then calls the check function on the worker service. If an installation already
+// exists, it also calls that function beforehand, so that a failed check leaves the old program and units in place.
 func (m *machine) installChecked(ctx context.Context, check func(worker service) error) error {
 	if err := m.checkMounts(ctx); err != nil {
 		return err
@@ -55,7 +55,8 @@ func (m *machine) installChecked(ctx context.Context, check func(worker service)
 	return check(worker)
 }
 
-// checkMounts refuses to start the worker before a pending mount, which may hold its data or that of its jobs.
+// checkMounts returns an error if the worker is not running and systemd is still waiting to mount a file system. The
+// worker must not start yet, because that file system may hold its data or its jobs' data.
 func (m *machine) checkMounts(ctx context.Context) error {
 	mounts := strings.Join(m.AwaitedMounts(ctx), " ")
 	if mounts == "" {
@@ -104,7 +105,8 @@ func embedded(name string) string {
 	return string(text)
 }
 
-// usePackage removes the units of an earlier installation without a package, which would hide the package's.
+// usePackage switches to the systemd units of the installed .deb or .rpm package. It removes the units that "entropy
+// service" wrote earlier, because they would override the package's.
 func (m *machine) usePackage(ctx context.Context) error {
 	if !isThisProgram(packagedProgram) {
 		return entropy.Errorf(entropy.CodeConflict, "the services come from a package, and would run %s instead of this program", packagedProgram).
@@ -228,7 +230,8 @@ func (m *machine) usableService(name string) (service, error) {
 	return s, nil
 }
 
-// checkProgram refuses a service whose own unit or drop-in runs another program, because a restart would not upgrade it.
+// checkProgram returns an error if a custom unit or drop-in makes the service run a binary other than this one.
+// Restarting such a service would not upgrade it.
 func (m *machine) checkProgram(s service) error {
 	if slices.ContainsFunc(strings.Fields(strings.Join(s.command.Args, " ")), isThisProgram) { // the program may follow a wrapper such as nice
 		return nil
@@ -241,7 +244,7 @@ func (m *machine) checkProgram(s service) error {
 	return err.WithHint("replace that file with this program, or change ExecStart; see: %s", m.Advice("systemctl", "cat", s.Name))
 }
 
-// existing returns a path, or its nearest parent that exists.
+// existing returns path if it exists, and otherwise its nearest ancestor that does.
 func existing(path string) string {
 	if _, err := os.Stat(path); err == nil || path == filepath.Dir(path) {
 		return path

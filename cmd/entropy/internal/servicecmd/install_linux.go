@@ -21,7 +21,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// joinTTL is the lifetime of the tokens that install creates for workers.
+// joinTTL is the lifetime of the tokens that "entropy service install" creates for workers.
 const joinTTL = time.Hour
 
 func install(ctx context.Context, a *cli.App, listen string) error {
@@ -71,7 +71,8 @@ func install(ctx context.Context, a *cli.App, listen string) error {
 	return m.invite(ctx, admin, listen)
 }
 
-// restoreOptions reverts a change to OPTIONS after the service failed to start with it.
+// restoreOptions restores the OPTIONS variable, which holds the service's extra flags, after the service failed to
+// start with a new value.
 func (m *machine) restoreOptions(ctx context.Context, before service) {
 	err := m.setVariable(before.Name, "OPTIONS", before.command.Env["OPTIONS"])
 	if err == nil && before.Active() {
@@ -122,7 +123,7 @@ func (m *machine) startControl(ctx context.Context, s service) (admin *entropy.C
 	}
 	err = m.await(ctx, s.Name, func(ctx context.Context) error {
 		server, err := os.ReadFile(filepath.Join(s.data, connect.URLFile))
-		if r, _ := plane.ReadRecord(s.data); r != nil && !r.Leads() { // this host is the standby, so use its partner's address
+		if r, _ := plane.ReadRecord(s.data); r != nil && !r.Leads() { // this host is the standby, so use the active control plane's address
 			server, err = []byte(map[bool]string{false: "http://", true: "https://"}[r.Secure]+r.Address), nil
 		}
 		if err != nil {

@@ -76,7 +76,8 @@ func readToken(a *cli.App) (token string, err error) {
 
 const newLineAdvice = "get a new line from entropy service install on the first machine, or a token from: entropy token create --role join"
 
-// checkNoControl refuses a machine that runs its own control plane, as a clone of the first machine does.
+// checkNoControl returns an error if this machine runs its own control plane, for example because it was cloned from
+// the cluster's first machine.
 func (m *machine) checkNoControl() error {
 	control, err := m.service(systemd.Control)
 	if err != nil || !control.InUse() {
@@ -91,7 +92,9 @@ func (m *machine) resetAdvice() string {
 	return m.Advice("systemctl", "stop", systemd.Worker) + " && " + m.sudo("entropy worker reset-identity")
 }
 
-// checkIdentity refuses a worker of another cluster, and one that may have been copied from another machine.
+// checkIdentity returns an error if this machine's worker has joined a different cluster, or has joined under a
+// different name, which suggests that its data was copied from another machine. A worker that has not joined needs a
+// token.
 func (m *machine) checkIdentity(worker service, token, name string) error {
 	member, err := identity.LoadMembership(worker.data)
 	switch {
@@ -132,7 +135,7 @@ func (m *machine) checkServer(ctx context.Context, worker service, server, token
 	switch code := entropy.ErrorCode(err); {
 	case err == nil, answered && code == entropy.CodeForbidden: // the server answered, although workers may not use this route
 		return nil
-	case code == entropy.CodeUnauthorized && worker.has(identity.MembershipFile): // the worker reports a revoked key
+	case code == entropy.CodeUnauthorized && worker.has(identity.MembershipFile): // the worker itself will report that its key was revoked
 		return nil
 	case code == entropy.CodeUnauthorized:
 		return entropy.Errorf(code, "%s", message).WithHint(newLineAdvice)

@@ -44,7 +44,8 @@ func (m *machine) logIn(ctx context.Context, admin *entropy.Client) error {
 	return m.app.Printf("You are logged in. Try: entropy run -- hostname\n")
 }
 
-// loginToken returns the saved token if it is still valid, "" if it is another cluster's, and otherwise a new one.
+// loginToken returns the token with which to log the user in. It reuses the saved token if that is still valid, and
+// returns "" if the saved token belongs to another cluster. Otherwise it creates a new administrator token.
 func loginToken(ctx context.Context, admin *entropy.Client, saved, name string) (string, error) {
 	status, err := admin.Status(ctx)
 	if err != nil {

@@ -134,7 +134,8 @@ func (m *machine) restart(ctx context.Context, s service) error {
 	return m.systemctl(ctx, "enable", "--force", s.Name)
 }
 
-// failed adds a service's log to an error. If the service was not in use before, it stops it again.
+// failed prints the end of the log of a service that failed to start, and returns err with a hint. If the service was
+// not in use before this command, failed also stops and disables it.
 func (m *machine) failed(ctx context.Context, s service, since time.Time, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// installForUser installs user services. Their data is where entropy up keeps it.
+// installForUser installs systemd user services. They use the same data directory as "entropy up".
 func (m *machine) installForUser(ctx context.Context) error {
 	data, program := m.app.DataDir(), filepath.Join(m.Env("HOME"), ".local/bin/entropy")
 	if old, err := os.ReadFile(m.UnitFile(systemd.Control)); err == nil && m.wroteUnit(systemd.Control) {
@@ -50,7 +50,8 @@ func (m *machine) installForUser(ctx context.Context) error {
 	return nil
 }
 
-// linger makes the account's service manager start at boot and outlast a logout, and waits for it.
+// linger enables systemd lingering, so that the account's service manager starts at boot and keeps running after
+// logout. It then waits until that manager responds.
 func (m *machine) linger(ctx context.Context) error {
 	me, err := user.Current()
 	if err != nil {
@@ -72,8 +73,9 @@ func (m *machine) linger(ctx context.Context) error {
 	}
 }
 
-// userKeys are the settings of the system's units that need no privileges. DelegateSubgroup is left
-// out, so that the supervisor gets a scope of its own with every version of systemd.
+// userKeys lists the settings that are copied from a system unit to a user unit: those that need no privileges.
+// DelegateSubgroup is left out, so that the process that supervises jobs gets its own systemd scope with every version
+// of systemd.
 const userKeys = `[Unit] Description Documentation After StartLimitIntervalSec
 	[Service] Type NotifyAccess Environment EnvironmentFile ExecStart ExecStop Restart RestartSec RestartPreventExitStatus
 	KillMode KillSignal TimeoutStartSec TimeoutStopSec Delegate OOMPolicy TasksMax LimitNOFILE UMask NoNewPrivileges

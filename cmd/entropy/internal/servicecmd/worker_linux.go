@@ -76,8 +76,8 @@ func lendToken(file, token, owner string) (restore func(), err error) {
 	return restore, err
 }
 
-// runTestJob returns the outcome of the worker's test job. The control plane refuses it if the
-// worker's name is held by another machine.
+// runTestJob asks the control plane to run a test job on this machine's worker, and returns the outcome. The control
+// plane refuses the request if another machine is registered under the worker's name.
 func (m *machine) runTestJob(ctx context.Context, s service, server string) (job entropy.Explanation, err error) {
 	host, err := m.workerHost(s)
 	if err != nil {
@@ -107,7 +107,7 @@ func (m *machine) runTestJob(ctx context.Context, s service, server string) (job
 	return job, err
 }
 
-// workerHost describes this machine as its running worker does when it registers.
+// workerHost returns the same host identity that this machine's running worker sends when it registers.
 func (m *machine) workerHost(s service) (host entropy.WorkerHost, err error) {
 	host.Hostname, _ = os.Hostname() // for messages only
 	var lock syscall.Stat_t

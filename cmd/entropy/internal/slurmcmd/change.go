@@ -14,7 +14,7 @@ import (
 
 var errFinished = errors.New("Job has already finished") //nolint:staticcheck,revive // Slurm's wording
 
-// selection is the jobs that a command changes.
+// selection holds the jobs that a command is to change.
 type selection struct {
 	records []*record
 	arrays  map[entropy.JobID]string // whole arrays, with their numbers
@@ -28,7 +28,8 @@ func (c *selection) addArray(id entropy.JobID, number string) {
 	c.arrays[id] = number
 }
 
-// widenToArrays selects a whole array instead of its members if the selection includes members that have not been created yet.
+// widenToArrays handles large arrays, which create their members gradually. A member that does not exist yet cannot be
+// changed individually, so if the selection includes one, its whole array is selected instead of the members.
 func (c *selection) widenToArrays() {
 	for _, r := range c.records {
 		if r.array != "" && r.Version == 0 {
@@ -63,7 +64,8 @@ func (s *session) choose(ctx context.Context, refs []string) (chosen selection, 
 	return chosen, nil
 }
 
-// change applies a verb to the selection. It calls the "finished" callback for each job or array that has ended.
+// change applies a verb, such as cancel or hold, to the selected jobs. It calls the "finished" callback for each job or
+// array that had already ended.
 func (s *session) change(ctx context.Context, verb entropy.Verb, chosen selection, finished func(name string)) error {
 	names := maps.Clone(chosen.arrays)
 	if names == nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// outageTimeout is how long a command waits for a control plane that is restarting. Parsl gives
-// each call 10 seconds.
+// outageTimeout is how long a command waits for a control plane that is restarting. It is shorter than the 10 seconds
+// that the workflow tool Parsl allows each Slurm command.
 const outageTimeout = 8 * time.Second
 
 // command is a Slurm command: it reads options as getopt_long does, and exits with 1 on any error.
@@ -33,13 +33,13 @@ func newCommand(a *cli.App, use, short string, aliases map[string]string) *comma
 	s := c.Flags()
 	s.Bool("help", false, "show this help") // defined here, because -h is usually --noheader
 	s.BoolP("version", "V", false, "print the version")
-	s.String("output", "", "") // hides the global flag, whose -o these commands need
+	s.String("output", "", "") // shadows the global --output flag, because Slurm's commands use -o for other purposes
 	_ = s.MarkHidden("output")
 	return &command{c, a, aliases}
 }
 
-// accept defines options that have no effect here. Each is NAME or NAME/LETTER, followed by = if
-// it takes a value.
+// accept registers Slurm options that Entropy accepts but ignores. Each is written as NAME or NAME/LETTER, followed by
+// = if it takes a value.
 func (c *command) accept(options ...string) {
 	for _, option := range options {
 		option, hasValue := strings.CutSuffix(option, "=")
@@ -52,7 +52,7 @@ func (c *command) accept(options ...string) {
 	}
 }
 
-// runs makes run the command's implementation, and returns the cobra command.
+// runs sets the given function as the command's implementation, and returns the cobra command.
 func (c *command) runs(run func(ctx context.Context, s *session, args []string) error) *cobra.Command {
 	return c.app.Command(c.Command, func(ctx context.Context, words []string) error {
 		s := &session{App: c.app, name: c.Name()}
@@ -107,7 +107,7 @@ type session struct {
 	name    string
 	service cli.Client // nil before connect
 	failed  bool
-	folds   bool // collapse the waiting members of named arrays; see fold
+	folds   bool // list the waiting members of an array given as an argument in one entry; see fold
 
 	arrays  map[entropy.JobID]*entropy.Job // cached results of session.array
 	reasons map[string]string              // cached results of session.reason

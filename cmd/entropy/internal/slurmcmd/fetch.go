@@ -76,8 +76,9 @@ func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 	return entropy.Errorf(entropy.CodeConflict, "array %s has members that have not ended; fetch it again later", ref)
 }
 
-// fetchDir returns the directory that a job was submitted from. If that was in a workspace of the
-// calling job, it returns the same place in the current attempt's workspace.
+// fetchDir returns the directory into which j's files are fetched by default: the one that j was submitted from. This
+// command may itself run in a job, each of whose attempts has a different workspace directory. If j was submitted from
+// one of those workspaces, fetchDir returns the corresponding path in the current one.
 func fetchDir(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (string, error) {
 	outer, err := outerJob(ctx, a)
 	if err != nil {

@@ -10,15 +10,16 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// filter selects jobs. Each option is a list separated by commas; an empty one selects all.
+// filter selects jobs. Each option is a comma-separated list, and an empty list matches every job.
 type filter struct {
 	users, names, partitions, accounts, nodes []string
 
 	me     bool
 	states []state
 
-	// certain restricts the user filter to jobs that are known to belong to those users. Otherwise a tenant's name
-	// also matches its jobs, and the caller's login name matches jobs with an unknown submitter.
+	// certain makes the user filter strict, as scancel needs: it matches only jobs that are known to belong to the
+	// given users. If certain is false, a tenant's name also matches that tenant's jobs, and the caller's login name
+	// also matches jobs whose submitter is unknown.
 	certain bool
 
 	caller identity
@@ -30,7 +31,7 @@ type identity struct {
 	entropy.SessionInfo
 }
 
-// within returns the only tenant that the caller can see, or "".
+// within returns the only tenant that the caller can see, or "" if the caller is not limited to one.
 func (me *identity) within() string {
 	return entropy.Principal{Role: me.Role, Level: me.Level, Tenant: me.Tenant}.Within()
 }
@@ -59,8 +60,9 @@ func (f *filter) prepare(ctx context.Context, s *session) (own entropy.JobFilter
 	return entropy.JobFilter{Name: only(f.names), Queue: only(f.partitions), Tenant: only(f.accounts), States: sources(f.states)}, err
 }
 
-// allowFolding lets the control plane collapse an array's waiting members into one entry. That is not possible if
-// each member gets a line, or if names are filtered locally, because an unnamed member takes its command's name.
+// allowFolding lets the control plane collapse an array's waiting members into one list entry. It does not do so if
+// each member is to be printed on its own line. Nor does it if this client filters by job name, because unnamed members
+// are named after their commands, which may differ.
 func (f *filter) allowFolding(s *session, own *entropy.JobFilter, each bool) {
 	s.folds = !each && len(f.names) == 0
 	own.Fold = !each && len(f.names) <= 1
@@ -102,7 +104,7 @@ func (f *filter) selects(r *record) bool {
 // names, because two of them may have the same login name on different machines.
 func (f *filter) mine(r *record) bool {
 	switch me := &f.caller; {
-	case me.Role == entropy.RoleJob: // an actor sees only its own tree
+	case me.Role == entropy.RoleJob: // an actor sees only itself and its descendants
 		return true
 	case me.Role == entropy.RolePerson && r.person() != "":
 		return r.person() == me.Name

@@ -37,7 +37,8 @@ func (fs fields[T]) byLetter(letter string) *field[T] {
 	return nil
 }
 
-// byName returns the field with a name, or else the first whose name starts with it.
+// byName returns the field with the given name, ignoring case. Failing that, it returns the first field for which name
+// is an abbreviation, or nil.
 func (fs fields[T]) byName(name string) (found *field[T]) {
 	name = strings.ToLower(name)
 	for i := range fs {
@@ -191,7 +192,7 @@ func (l *layout[T]) write(to io.Writer, rows []T, header bool) error {
 	return w.Flush()
 }
 
-// fit pads or cuts a text to the column's size. A text that was cut ends with mark.
+// fit pads or truncates text to the column's width. Truncated text ends with the given mark, such as "+".
 func (c *column[T]) fit(text, mark string) string {
 	switch n := utf8.RuneCountInString(text); {
 	case c.size == 0:

@@ -99,7 +99,8 @@ func newLinks(a *cli.App, args []string) (l *links, err error) {
 	if l.program, err = os.Executable(); err != nil {
 		return nil, err
 	}
-	// A package manager's link on PATH outlives the versioned file that it points to.
+	// Prefer this program's entry on PATH. A package manager's link there survives an upgrade, but the versioned file
+	// that it points to does not.
 	for _, dir := range l.path {
 		if path := filepath.Join(dir, "entropy"); filepath.IsAbs(path) && sameFile(path, l.program) {
 			l.program = path
@@ -134,8 +135,9 @@ func (l *links) otherSlurm() (path string, position int) {
 	return "", -1
 }
 
-// check refuses links that would replace a file or shadow a real Slurm. Many login scripts put
-// the default directory first on PATH once it exists.
+// check returns an error if the links would replace a file or shadow a real Slurm. If the default directory
+// (~/.local/bin) is not on PATH yet, check treats it as coming first, because many login scripts prepend it once it
+// exists.
 func (l *links) check(isDefault bool) error {
 	const hint = "choose a directory that is not on PATH, or add --force"
 	for _, name := range Names {

@@ -41,7 +41,7 @@ func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*rec
 	return records, nil
 }
 
-// walk calls visit with the jobs that a filter selects, newest first, until it returns false.
+// walk calls the visit function for each job that f selects, newest first, until that function returns false.
 func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*record) bool) error {
 	for j, err := range pages.Jobs(ctx, s.page, f) {
 		if err != nil {
@@ -58,9 +58,10 @@ func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*rec
 	return nil
 }
 
-// page lists jobs without their environment variables. It expands the members that the control plane collapsed into
-// copies of their representative. A copy differs from the representative only in its ID and index, so it is suitable
-// only as input to the fold function.
+// page returns one page of jobs, without their environment variables. The control plane may list one array member in
+// place of several waiting ones. In that case, page recreates the omitted members as copies of the listed one, changing
+// only the ID and index. Their other fields may be wrong, so the copies are suitable only as input to the fold
+// function.
 func (s *session) page(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 	f.OmitEnv = true
 	page, err := s.service.Jobs(ctx, f)
@@ -81,8 +82,9 @@ func (s *session) page(ctx context.Context, f entropy.JobFilter) (entropy.JobPag
 	return page, err
 }
 
-// laterMembers returns the members of the large array f.Array above an index: those that were created
-// while the pages were read, and one record for those that are not created yet.
+// laterMembers completes the listing of the large array f.Array, which creates its members gradually. The index
+// argument is the highest index listed so far. The result has a record for each member that was created during the
+// listing, and a single record for all members that do not exist yet.
 func (s *session) laterMembers(ctx context.Context, f entropy.JobFilter, index int) (records []*record, err error) {
 	array, err := s.array(ctx, f.Array)
 	if err != nil || array == nil || array.Array.Count <= entropy.MaxArray {
@@ -144,7 +146,7 @@ func (s *session) array(ctx context.Context, id entropy.JobID) (*entropy.Job, er
 	return j, nil
 }
 
-// record converts a job, and looks up the number of its array.
+// record converts a job to a record. For an array member, it also looks up the array's job number.
 func (s *session) record(ctx context.Context, j *entropy.Job) (*record, error) {
 	r := newRecord(j)
 	a := j.Spec.Array
@@ -224,7 +226,8 @@ func (s *session) find(ctx context.Context, ref string, states []entropy.State) 
 	return s.expand(ctx, t, states)
 }
 
-// fewMembers is the most members that are fetched individually instead of by listing their array.
+// fewMembers is the size of the largest index range whose members are fetched one by one. For a larger range, the whole
+// array is listed.
 const fewMembers = 8
 
 // expand returns the records of a target; see find.
@@ -289,8 +292,8 @@ func distinct(records []*record) []*record {
 	})
 }
 
-// fold sorts records by ID, and joins the members of each array that have never started and
-// are in the same state.
+// fold sorts records by ID. Within each array, it merges the members that have never started and are in the same state
+// into one record, which is printed like 17_[2-9].
 func fold(records []*record) []*record {
 	type kind struct {
 		array    string
@@ -317,7 +320,7 @@ func fold(records []*record) []*record {
 	})
 }
 
-// unfold sorts records by ID, with one record for each member of an array.
+// unfold sorts records by ID, and expands any record that represents several array members into one record per member.
 func unfold(records []*record) (each []*record) {
 	slices.SortStableFunc(records, compareIDs)
 	for _, r := range records {

@@ -15,7 +15,7 @@ import (
 // node is a worker as Slurm sees it.
 type node struct {
 	*entropy.WorkerInfo
-	used entropy.Resources // a job that asks for no CPU, or that the caller cannot see, counts as one CPU
+	used entropy.Resources // held by running jobs; a job that requests no CPU, or is hidden from the caller, counts as one CPU
 	jobs int
 }
 

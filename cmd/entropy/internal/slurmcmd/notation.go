@@ -73,7 +73,8 @@ func decimal[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10)
 
 const sizeUnits = "KMGTP"
 
-// size formats KiB as Slurm does, in the largest unit that gives a multiple of 0.5. A non-empty unit forces that unit.
+// size formats a number of KiB as Slurm does, in the largest unit in which the value is a multiple of 0.5, as in 1.50G.
+// If the unit argument is not empty, that unit is used instead.
 func size(kib int64, unit string) string {
 	if kib == 0 {
 		return "0"

@@ -26,7 +26,8 @@ var endReasons = map[state]string{failed: "NonZeroExitCode", timedOut: "TimeLimi
 // maxExplained limits the Explain requests for one listing. Jobs beyond it get the reason "Priority".
 const maxExplained = 200
 
-// reason returns Slurm's reason why a job is pending or has failed. Jobs with the same requirements share one request.
+// reason returns Slurm's reason why a job is pending or has failed. It caches the control plane's explanation, so jobs
+// with the same requirements need only one Explain request.
 func (s *session) reason(ctx context.Context, r *record) string {
 	switch {
 	case r.Reason == entropy.ReasonDependency && r.State == entropy.Failed:

@@ -19,7 +19,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// record is a job as Slurm sees it, or several members of an array that have not started.
+// record is one line of a Slurm job listing. It represents either one job, or several members of an array that have not
+// started.
 type record struct {
 	*entropy.Job
 	state state
@@ -29,8 +30,8 @@ type record struct {
 	array   string // the array's number, or its ID if it has none; "" for other jobs
 	indexes spans  // indexes of the members that the record represents
 	folded  bool   // the record represents a set of members, as in 17_[2-9]
-	single  bool   // the command line named this member, so it is not folded
-	step    bool   // sacct's line for the batch step
+	single  bool   // the command line named this member, so it gets its own line
+	step    bool   // the record is sacct's extra line for the job's script, as in 17.batch
 }
 
 func newRecord(j *entropy.Job) *record {
@@ -61,7 +62,8 @@ func (r *record) id() string {
 	return r.array + "_" + r.taskID()
 }
 
-// rawID returns the job's own number. Members that are folded or not created yet use the array's number.
+// rawID returns the job's own number. It returns the array's number instead if the record represents a set of members,
+// or a member that has not been created yet.
 func (r *record) rawID() string {
 	if r.folded || r.array != "" && r.Number == 0 {
 		return r.array
@@ -112,7 +114,7 @@ func (r *record) person() string {
 
 func (r *record) user() string { return cmp.Or(r.batch().User, r.person(), r.TenantName()) }
 
-// hosts returns the workers of the run, by rank.
+// hosts returns the names of the workers that ran the displayed attempt, in rank order.
 func (r *record) hosts() (names []string) {
 	if r.run == nil {
 		return nil

@@ -37,7 +37,7 @@ type sacct struct {
 	brief, long, duplicates     bool
 	noHeader, helpFormat, exact bool
 
-	lastRow    bool // see cutPipe
+	lastRow    bool // print only the last row; see cutPipe
 	hasSteps   bool // --jobs names a batch step
 	inStates   []state
 	start, end time.Time
@@ -82,8 +82,9 @@ func sacctCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-// cutPipe removes a shell pipeline that was passed as arguments. Snakemake passes "| tail -1"
-// this way and reads the whole output as one account, so only the last row is printed for it.
+// cutPipe removes a shell pipeline that was passed as literal arguments. Snakemake passes "| tail -1" this way, and
+// then takes the whole output for one account name. So if the pipeline contains tail or head, cutPipe makes sacct print
+// only its last row.
 func (o *sacct) cutPipe(words []string) []string {
 	for i, word := range words {
 		if word == "|" && (i == 0 || !strings.HasPrefix(words[i-1], "--de")) {

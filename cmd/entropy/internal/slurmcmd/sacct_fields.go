@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// ofJob wraps value so that it is empty on the batch step's line.
+// ofJob wraps a column's value function so that the column is empty on the batch step's line, the extra line (17.batch)
+// that sacct prints for a job's script.
 func ofJob(value func(*record) string) func(*record) string {
 	return func(r *record) string {
 		if r.step {
@@ -40,7 +41,8 @@ func withStep(id func(*record) string) func(*record) string {
 	}
 }
 
-// accountedState returns the state of a job or step. A step that Slurm stopped is canceled.
+// accountedState returns the state that sacct shows for a job or its batch step. As in Slurm, the step is shown as
+// canceled if the scheduler stopped the job, for example at its time limit.
 func accountedState(r *record) string {
 	if r.step && slices.Contains([]state{timedOut, nodeFailed, deadline, requeued}, r.state) {
 		return canceled.name
@@ -48,8 +50,8 @@ func accountedState(r *record) string {
 	return r.state.name
 }
 
-// accountedExit returns the exit code of a job or step. Only the step has the signal with which
-// the job was stopped.
+// accountedExit returns the CODE:SIGNAL value that sacct shows for a job or its batch step. If the scheduler stopped
+// the job, the signal appears only on the step's line.
 func accountedExit(r *record) string {
 	switch {
 	case r.state == outOfMemory:
@@ -178,7 +180,8 @@ func (o *sacct) resources() fields[*record] {
 	}, sampledFields(unit("K"))...)
 }
 
-// unrecorded returns the fields that stay empty, as they do in a Slurm that does not gather them.
+// unrecorded returns the sacct fields for which Entropy has no data. They are always empty, as they are on a Slurm
+// cluster that does not collect them.
 func unrecorded() (empty fields[*record]) {
 	for name := range strings.FieldsSeq(`AdminComment AssocID AveCPUFreq AvePages AveVMSize BlockID
 		ConsumedEnergy ConsumedEnergyRaw Container DBIndex Flags Layout MaxDiskReadNode MaxDiskReadTask MaxDiskWriteNode

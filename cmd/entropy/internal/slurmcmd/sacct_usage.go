@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
-// used returns the newest sample of a running attempt, or the summary of an ended one.
+// used returns the resource usage of the displayed attempt: the latest measurement while it runs, and the totals once
+// it has ended.
 func (r *record) used() entropy.Sample {
 	switch {
 	case r.run == nil:
@@ -27,7 +28,8 @@ func totalCPU(r *record) string {
 	return ""
 }
 
-// sampledFields returns the fields of the batch step that come from samples. Unknown figures are left out.
+// sampledFields returns the sacct fields that come from the worker's periodic resource measurements. They appear only
+// on the batch step's line, and unknown values are left out.
 func sampledFields(unit string) fields[*record] {
 	ofSample := func(value func(entropy.Sample) string) func(*record) string {
 		return func(r *record) string {

@@ -79,10 +79,9 @@ func sbatchCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// submit submits the script and prints the job's number.
-//
-// Some tools read both output streams as one, and take the number from the first line or from the
-// last word. For them, warnings come after the number and end with it.
+// submit submits the script and prints the job's number. Some tools merge stdout and stderr, and parse the number from
+// either the first line or the last word. So if the streams are merged, submit prints the number first, then any
+// warnings, and then a closing note that ends with the number.
 func (b *batchJob) submit(ctx context.Context, args []string) error {
 	a, held := b.a, new(bytes.Buffer)
 	if b.brief = isMerged(a); b.brief {
@@ -177,7 +176,8 @@ func (b *batchJob) send(ctx context.Context) (service cli.Client, result entropy
 	return service, result, err
 }
 
-// wait waits for the job, fetches its files and returns its exit code. For an array, that is the members' highest.
+// wait waits for the job, fetches its files and returns its exit code. For an array, it returns the highest exit code
+// of any member.
 func (b *batchJob) wait(ctx context.Context) error {
 	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, Original: true, NoEstimate: true})
 	outcome, failed := ended.(cli.Outcome) //nolint:errorlint // it is not wrapped

@@ -16,18 +16,19 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// chain holds the batch jobs whose files a new job builds on. They must either all run in the submit directory, or
-// all run in shipped copies of it.
+// chain holds the batch jobs that a new job depends on and whose files it needs. To see each other's files, the jobs
+// must either all run in the submit directory itself, or all run in shipped (uploaded) copies of it.
 type chain struct {
 	after []*entropy.Job // one per dependency; nil if that is not a batch job
 	why   string         // why the chain requires shipping, for messages
 
-	// Dependencies in the same directory, or nil.
+	// Each of these is a dependency that has the same submit directory as the new job, or nil if none fits.
 	inPlace   *entropy.Job // an unfinished job that runs in the submit directory
 	undecided *entropy.Job // a job whose worker chooses between the directory and a copy
 }
 
-// joinChain makes the job run in a shipped copy if the submitting job or one of its dependencies does.
+// joinChain looks up the new job's dependencies and returns them as a chain. It makes the new job run in an uploaded
+// copy of the directory if one of those dependencies does, or if sbatch itself runs inside a job that does.
 func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 	spec := &b.sub.Spec
 	service, err := b.a.Connect()
@@ -82,8 +83,9 @@ func (b *batchJob) sameDirectory(up *entropy.Job) bool {
 	return b.anyAttempt(up.Spec.Batch.Dir.Path) == b.anyAttempt(b.sub.Spec.Batch.Dir.Path)
 }
 
-// joinOuter handles sbatch running in the temporary directory of another job, the outer job. It ships that directory
-// if the outer job was itself shipped, or if the new job starts only after the outer job ends.
+// joinOuter handles the case in which sbatch is called from another job (the outer job), in that job's temporary
+// directory. The directory is deleted when the outer job ends, so a new job that starts only after that gets an
+// uploaded copy. The new job also gets a copy if the outer job itself runs in one.
 func (b *batchJob) joinOuter(ctx context.Context, service cli.Client, c *chain) error {
 	if b.outer == nil || !b.inTemporaryDir() {
 		return nil
@@ -121,7 +123,7 @@ func (b *batchJob) joinOuter(ctx context.Context, service cli.Client, c *chain) 
 	return err
 }
 
-// isOuter reports whether a dependency is on the outer job or its array.
+// isOuter reports whether d is a dependency on the outer job (the job that runs sbatch) or on that job's array.
 func (b *batchJob) isOuter(d entropy.Dependency) bool {
 	array := b.outer.Spec.Array
 	return d.Job == b.outer.ID || array != nil && d.Job == array.Of
@@ -133,7 +135,8 @@ func (b *batchJob) dependOnOuter() {
 	}
 }
 
-// followsOuter reports whether the job depends on the outer job, directly or via jobs that satisfy the given predicate.
+// followsOuter reports whether the new job depends on the job that runs sbatch, either directly or through unfinished
+// jobs that satisfy the given predicate.
 func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, through func(*entropy.Job) bool) (bool, error) {
 	seen := map[entropy.JobID]bool{}
 	for queue := slices.Clone(b.sub.Spec.After); len(queue) > 0; queue = queue[1:] {
@@ -157,10 +160,11 @@ func (b *batchJob) followsOuter(ctx context.Context, service cli.Client, through
 	return false, nil
 }
 
-// copyName is the name of the shipped directory's copy in a job's workspace.
+// copyName is the subdirectory of a job's workspace that holds the uploaded copy of its submit directory.
 const copyName = "scratch"
 
-// copyOf returns the path of the shipped copy in which the outer job runs, or "". outer may be nil.
+// copyOf takes the job that runs this command, which may be nil. If that job runs in an uploaded copy of its submit
+// directory, copyOf returns the copy's path. Otherwise it returns "".
 func copyOf(a *cli.App, outer *entropy.Job) string {
 	if outer == nil || !shipped.Is(&outer.Spec) {
 		return ""
@@ -183,8 +187,9 @@ func originalPath(j *entropy.Job, dir string) (string, bool) {
 	return path.Join(j.Spec.Batch.Dir.Path, parts[2]), true
 }
 
-// takeResults makes a shipped job inherit the files that its shipped dependencies write. It returns an error if the
-// job would miss files that a dependency writes in the same directory.
+// takeResults applies to jobs that run in shipped (uploaded) copies of the submit directory: it makes the new job
+// inherit the files that its dependencies write in their copies. It returns an error if the new job would miss a
+// dependency's files, for example because only one of the two runs in a copy.
 func (b *batchJob) takeResults(c *chain) error {
 	spec := &b.sub.Spec
 	for i, up := range c.after {
@@ -213,23 +218,25 @@ func (b *batchJob) takeResults(c *chain) error {
 	return nil
 }
 
-// maxDeclined keeps shipped.DeclinedVariable within the size limit of a variable.
+// maxDeclined limits the number of files that a job can decline to inherit from its dependencies. It keeps their list,
+// shipped.DeclinedVariable, within the size limit of a variable.
 const maxDeclined = 300
 
-// declineChanged keeps the job from getting the files of dependencies that the user has fetched and then
-// changed. The control plane cannot tell a deleted or reverted file from one that was never fetched.
+// declineChanged finds the files that the user fetched from a dependency and then changed or deleted, and tells the new
+// job not to inherit them. Each is identified by its mark, the ID of the write that produced it. Only this client can
+// find them: to the control plane, a deleted or reverted file looks like one that was never fetched.
 func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
 	after := slices.DeleteFunc(slices.Clone(c.after), func(up *entropy.Job) bool { return up == nil || ranInPlace(up) || !b.sameDirectory(up) })
 	if b.sub.Spec.Project == nil || len(after) == 0 {
 		return nil
 	}
 	marks := jobcmd.ChangedSinceFetch(ctx, b.dir)
-	if len(marks) > maxDeclined/2 { // filter out other chains' marks only if the list is getting long
+	if len(marks) > maxDeclined/2 { // dropping the files of unrelated jobs costs requests, so do it only for a long list
 		if marks, err = b.passedOn(ctx, after, marks); err != nil {
 			return err
 		}
 	}
-	for _, up := range after { // inherit declined files, which a parallel branch may still pass on
+	for _, up := range after { // also decline what each dependency declined, because another dependency may still supply it
 		for mark := range strings.FieldsSeq(up.Spec.Batch.Variables[shipped.DeclinedVariable]) {
 			if len(marks) < maxDeclined && !slices.Contains(marks, mark) {
 				marks = append(marks, mark)
@@ -242,8 +249,8 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
 	return nil
 }
 
-// passedOn filters the given marks of changed files, which must be sorted. It keeps those whose files a job that
-// depends on the given jobs would inherit.
+// passedOn narrows a list of changed files to those that the new job would inherit from the given jobs. Files are
+// identified by [shipped.Entry.Mark], and the list must be sorted.
 func (b *batchJob) passedOn(ctx context.Context, jobs []*entropy.Job, changed []string) (marks []string, _ error) {
 	for _, up := range jobs {
 		entries, err := jobcmd.PassedOn(ctx, b.a, up)

@@ -26,7 +26,8 @@ var (
 	launcherVariable = lazyregexp.New(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|HIP|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
 )
 
-// setEnvironment adds the exported variables to those of the script's #ENTROPY lines.
+// setEnvironment adds the variables selected by --export to the job's environment. Variables set by the script's
+// #ENTROPY lines take precedence.
 func (b *batchJob) setEnvironment() error {
 	environ := b.environ()
 	if b.script.Options.Has("export-file") {

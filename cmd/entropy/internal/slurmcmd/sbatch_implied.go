@@ -17,8 +17,9 @@ import (
 // maxNamesakes limits how many finished jobs of the same name pass their files to a --dependency=singleton job.
 const maxNamesakes = 100
 
-// addImplied adds implicit dependencies on shipped jobs whose files the job would see in a shared directory: the
-// retries of its dependencies and, with --dependency=singleton, finished jobs of the same name.
+// addImplied adds dependencies that the user did not name. In a shared directory, the new job would also see the files
+// written by retries of its dependencies and, with --dependency=singleton, by finished jobs of the same name. If those
+// jobs ran in uploaded copies, the new job must depend on them to get their files.
 func (b *batchJob) addImplied(ctx context.Context, service cli.Client, c *chain) error {
 	spec := &b.sub.Spec
 	implied, err := b.namesakes(ctx, service)
@@ -61,8 +62,9 @@ func (b *batchJob) dependsOn(id entropy.JobID) bool {
 	return slices.ContainsFunc(b.sub.Spec.After, func(d entropy.Dependency) bool { return d.Job == id })
 }
 
-// namesakes returns the shipped jobs with the same name, user and directory as a singleton job. It stops at the
-// previous singleton, which has inherited the files of older jobs.
+// namesakes returns the earlier jobs whose files a --dependency=singleton job should inherit: those that have the same
+// name, user and directory, and whose directory was uploaded. It searches from newest to oldest, and stops at the
+// previous singleton job, which has already inherited the files of older ones.
 func (b *batchJob) namesakes(ctx context.Context, service cli.Client) (ids []entropy.JobID, _ error) {
 	if !b.script.Translation.IsSingleton() {
 		return nil, nil

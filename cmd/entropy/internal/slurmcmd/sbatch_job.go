@@ -52,7 +52,7 @@ const (
 	slurmGrace = 30 * time.Second
 )
 
-// prepareScript reads the script that the arguments of sbatch name, and builds its submission.
+// prepareScript reads the script from the file in args, from --wrap or from stdin, and builds its submission.
 func (b *batchJob) prepareScript(ctx context.Context, args []string) (err error) {
 	path, name := "standard input", "sbatch"
 	switch {
@@ -194,7 +194,8 @@ func outerJob(ctx context.Context, a *cli.App) (*entropy.Job, error) {
 	return j, err
 }
 
-// loginName returns the job's Slurm user. An actor submits for its owner, whatever account it runs as.
+// loginName returns the user name that Slurm's commands show for the new job. If an actor submits the job, that is the
+// actor's owner, regardless of the account under which the actor runs.
 func (b *batchJob) loginName() string {
 	if b.outer != nil && submit.InActor(b.a) {
 		return (&record{Job: b.outer}).user()
@@ -221,8 +222,8 @@ func (b *batchJob) variables() map[string]string {
 	return v
 }
 
-// recordParents stores the identity of the working directory's parents in the job, so that workers still recognize a
-// shared directory that is replaced while the job waits.
+// recordParents stores the file system identities of the working directory's parent directories in the job. If a shared
+// working directory is deleted and recreated while the job waits, workers can then still recognize it by its parents.
 func (b *batchJob) recordParents() error {
 	if spec := &b.sub.Spec; spec.Project == nil && spec.Batch.Dir.Inode != 0 {
 		spec.Batch.Variables[dirid.ParentsVariable] = dirid.Parents(&spec.Batch.Dir)
@@ -332,8 +333,8 @@ func (b *batchJob) setMail() error {
 	return nil
 }
 
-// setSingleton makes the job wait for the user's unfinished jobs of the same name. A control plane newer than 0.3.0
-// adds any that this misses.
+// setSingleton makes the job wait for the user's unfinished jobs of the same name. This implements
+// --dependency=singleton. A control plane newer than 0.3.0 also adds any such jobs that the client's listing misses.
 func (b *batchJob) setSingleton(ctx context.Context) error {
 	if !b.script.Translation.IsSingleton() {
 		return nil

@@ -26,7 +26,7 @@ func (b *batchJob) warnOfOldOutput(submitted time.Time) {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(b.dir, path)
 		}
-		// The job may have started, and renamed the file.
+		// Also check the name with OldSuffix, because the job may already have started and renamed the old file.
 		if !spec.Append && slurm.NamesOneJob(pattern, b.sub.Array != nil) && (isOld(path) || isOld(path+slurm.OldSuffix)) {
 			b.a.Notef("warning: %s is from an earlier job of the same number, and gets the suffix %s when this one starts; "+
 				"an admin can skip the old numbers, as in: entropy policy set --next-job-number 500000", cli.Printable(name), slurm.OldSuffix)

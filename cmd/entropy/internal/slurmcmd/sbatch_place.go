@@ -26,8 +26,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// maxAutoShip is the largest directory that is shipped without --ship, in bytes. It guards against uploading a whole
-// home directory by accident.
+// maxAutoShip is the size in bytes of the largest working directory that sbatch ships (uploads) without an explicit
+// --ship. It guards against uploading a whole home directory by accident.
 const maxAutoShip = 2 << 30
 
 var errTooLarge = errors.New("it is large")
@@ -76,8 +76,8 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	}
 	if err == nil && b.outer != nil && !spec.Batch.Copy {
 		b.warnOfTemporaryDir()
-		// A child job in this attempt's directory detects the attempt's end when its TMPDIR is removed. Workers reuse
-		// an empty TMPDIR, so put a file in it.
+		// The new job learns that the calling job's attempt has ended when that attempt's TMPDIR disappears. A worker
+		// would reuse an empty TMPDIR instead of removing it, so create a file there.
 		_ = submit.ChangeCounter(b.a, "sbatch", func(*uint64) (uint64, error) { return 0, nil }) // a missing or modified TMPDIR is not reused either
 	}
 	if err != nil {
@@ -97,7 +97,8 @@ func (b *batchJob) inform(format string, args ...any) {
 	}
 }
 
-// identify sets the job's directory.
+// identify determines the job's working directory. It records the path and the file system identity by which a worker
+// can tell whether it shares that directory.
 func (b *batchJob) identify(chosen string) error {
 	here, err := os.Getwd()
 	if err == nil {
@@ -125,7 +126,7 @@ func (b *batchJob) identify(chosen string) error {
 	return nil
 }
 
-// workerPath returns a local absolute path as a worker would write it.
+// workerPath converts a local absolute path to the slash-separated form that workers use.
 func workerPath(local string) string { return path.Join("/", filepath.ToSlash(local)) }
 
 // probe asks the workers whether they share the job's directory.
@@ -137,7 +138,7 @@ func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, e
 	spec := &b.sub.Spec
 	question := entropy.DirectoryProbe{Dir: spec.Batch.Dir, Needs: spec.Needs(), Nodes: b.script.Translation.Shape.Nodes, Exclude: spec.Batch.Exclude}
 	if spec.Batch.Copy {
-		question.Dir.Inode = 0 // only the policy matters
+		question.Dir.Inode = 0 // the job runs in a copy anyway, so only the reply's cluster settings are needed
 	}
 	report, err = cli.Patiently(ctx, b.a, func() (entropy.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
@@ -177,8 +178,9 @@ func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
 	b.inform("the job runs in %s, which %d of %d workers share; --ship would use the others too", cli.Printable(b.dir), seeing, seeing+len(others))
 }
 
-// anyAttempt replaces the workspace prefix of a path with $WORKSPACE if the path is in a workspace of the outer job
-// (the job that runs sbatch). The result is the same in all attempts. Other paths are returned unchanged.
+// anyAttempt makes paths comparable across attempts of the job that runs sbatch, each of which has a different
+// workspace directory. If dir is in one of those workspaces, anyAttempt replaces that prefix with $WORKSPACE. It
+// returns other paths unchanged.
 func (b *batchJob) anyAttempt(dir string) string {
 	if below, ok := belowWorkspace(b.outer, dir); ok {
 		return "$WORKSPACE" + below
@@ -195,7 +197,8 @@ func belowWorkspace(j *entropy.Job, dir string) (below string, ok bool) {
 	return below, ok
 }
 
-// inTemporaryDir reports whether the job's directory is deleted with the outer job's attempt.
+// inTemporaryDir reports whether the new job's directory will be deleted when the current attempt of the job that runs
+// sbatch ends.
 func (b *batchJob) inTemporaryDir() bool {
 	dir, _ := filepath.EvalSymlinks(b.dir) // the directory may exist only on the workers
 	temp, _ := filepath.EvalSymlinks(submit.AttemptDir(b.a))
@@ -210,8 +213,8 @@ func (b *batchJob) warnOfTemporaryDir() {
 	}
 }
 
-// ship attaches a snapshot of the directory to the job as its project. why is the reason to print, or "" if the user
-// requested shipping.
+// ship attaches a snapshot of the working directory to the job, to be uploaded as its project. The "why" argument is
+// the reason to show the user, or "" if the user asked for the upload.
 func (b *batchJob) ship(ctx context.Context, why string) error {
 	spec := &b.sub.Spec
 	if why = cli.Printable(why); spec.Project == nil {
@@ -254,7 +257,8 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 	return b.files.Describe(spec)
 }
 
-// dirNames returns the path of the job's directory, and the shell's path for it if that differs.
+// dirNames returns the real path of the job's directory. If the user's shell reached that directory through a symbolic
+// link, it returns the shell's path too.
 func (b *batchJob) dirNames() []string {
 	here, _ := os.Getwd() // b.identify has already checked for an error
 	if real, _ := filepath.EvalSymlinks(here); real == b.dir && here != real {
@@ -275,7 +279,8 @@ func (b *batchJob) warnOfOwnPath() {
 var comparesTimes = lazyregexp.New(`(?m)^[^#\n]*?(\bls(?: +[^\s;&|)]+)*? +(?:-[A-Za-z1]*t[A-Za-z1]*|--sort=time)\b|` +
 	` -(?:nt|ot|newer\w*|mtime|mmin) |%T@|getmtime|st_mtime)`)
 
-// warnOfLimits warns where a shipped job will behave differently from one in a shared directory.
+// warnOfLimits warns about the ways in which the job will behave differently because it runs in an uploaded copy rather
+// than in a shared directory.
 func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
 	spec := &b.sub.Spec
 	if spec.Project == nil {
@@ -300,8 +305,8 @@ func (b *batchJob) warnOfLimits(report entropy.DirectoryReport) {
 
 var parentPath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"'=<>:]|SUBMIT_DIR\}?"?/)\.\./([\w.-]+)`)
 
-// warnOfParentDir warns of a path that seems to lead out of the copy. It cannot refuse the job,
-// because the script may change to a subdirectory first.
+// warnOfParentDir warns if the script or its arguments contain a ../ path that seems to lead out of the uploaded
+// directory. This is only a warning, because the script may change to a subdirectory first.
 func (b *batchJob) warnOfParentDir() {
 	for _, m := range parentPath().FindAllStringSubmatch(string(b.text)+"\n"+strings.Join(b.sub.Spec.Command, "\n"), -1) {
 		if _, err := os.Lstat(filepath.Join(b.dir, m[1])); err != nil || m[1] == ".." {

@@ -54,7 +54,8 @@ func (b *batchJob) noteRepeat(ctx context.Context, created bool) error {
 	return nil
 }
 
-// noteEarlierChild prints a note if j was submitted by an earlier attempt of the actor, rather than by a retried request.
+// noteEarlierChild is called when an actor's submission returned the existing job j. It prints a note if an earlier
+// attempt of the actor submitted j. It prints nothing if j exists only because this attempt's request was sent twice.
 func (b *batchJob) noteEarlierChild(j *entropy.Job) {
 	if t := b.outer.LastAttempt(); t == nil || !j.CreatedAt.Before(t.AssignedAt) {
 		return

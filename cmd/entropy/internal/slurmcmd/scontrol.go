@@ -108,7 +108,7 @@ func (s *session) named(ctx context.Context, f *filter) ([]*record, error) {
 	return f.apply(records), err
 }
 
-// requeueAll requeues jobs, and the members of whole arrays that are not waiting.
+// requeueAll requeues the selected jobs. Where a whole array is selected, it requeues every member that is not pending.
 func (s *session) requeueAll(ctx context.Context, chosen selection, hold bool) error {
 	for id, number := range chosen.arrays {
 		var members []*record
@@ -135,7 +135,7 @@ func (s *session) requeueAll(ctx context.Context, chosen selection, hold bool) e
 
 var errPending = errors.New("Job is pending execution") //nolint:staticcheck,revive // Slurm's wording
 
-// requeue runs a job again. Repeating it with the same op is harmless.
+// requeue runs a job again. Repeating it with the same operation ID (op) is harmless.
 func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) error {
 	switch {
 	case r.Spec.Retry.NoRetry:

@@ -210,7 +210,7 @@ func (s *session) showNodes(ctx context.Context, lists []string) (shown [][]stri
 	return shown, err
 }
 
-// nodeTRES writes the resources of a node that are not zero.
+// nodeTRES formats a node's nonzero resources in Slurm's TRES (trackable resources) notation, as in cpu=8,mem=16G.
 func nodeTRES(cpus, mib int64, resources entropy.Resources) string {
 	var parts []string
 	if cpus > 0 {

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// minJobAge is how long squeue --states=all and scontrol show job list a job after its end.
+// minJobAge is how long a finished job stays listed in "squeue --states=all" and "scontrol show job".
 const minJobAge = 5 * time.Minute
 
 const (

@@ -20,7 +20,8 @@ const srunLong = `Run a command as Slurm's srun does. Inside a batch job, srun s
 nodes. Outside one, it is entropy run on one worker, in the current directory and with
 your environment. See docs/jobs/slurm.md.`
 
-// stepOptions are passed to the srun inside the job. plainOptions are accepted and need no translation.
+// stepOptions are forwarded to a second srun, which runs inside the submitted job and starts its tasks. plainOptions
+// are accepted and need no translation.
 var (
 	stepOptions  = strings.Fields("distribution error gpu-bind input kill-on-bad-exit label mpi open-mode output unbuffered wait")
 	plainOptions = strings.Fields("exact overlap preserve-env pty")

@@ -35,8 +35,9 @@ func AttemptDir(a *cli.App) string {
 	return cmp.Or(a.Env("TMPDIR"), os.TempDir())
 }
 
-// ChangeCounter sets the named per-attempt counter to the result of change, holding the counter's lock during the
-// call. If the counter was never set, change receives nil.
+// ChangeCounter updates a named counter that all commands in the current attempt share. It calls the given function
+// with the old value, or nil if the counter was never set, and stores the result. The counter is locked during the
+// call.
 func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, error)) (err error) {
 	f, err := os.OpenFile(filepath.Join(AttemptDir(a), "entropy-"+a.Env("ENTROPY_ASSIGNMENT_ID")+"-"+name), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -66,7 +67,8 @@ func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, er
 }
 
 // childKey derives an idempotency key from a hash of the given job description and the number of times that this
-// attempt has submitted it. The control plane uses such keys to match the children of earlier attempts.
+// attempt has submitted it. A restarted actor derives the same keys, so the control plane returns the child jobs that
+// an earlier attempt submitted instead of creating duplicates.
 func childKey(a *cli.App, work any) (key string, err error) {
 	b, err := json.Marshal(work)
 	if err != nil {
@@ -82,8 +84,9 @@ func childKey(a *cli.App, work any) (key string, err error) {
 	return key, err
 }
 
-// nameChild sets the idempotency key of an actor's submission that has no ID or key. notBefore is the flag as typed,
-// because a relative time resolves differently in each attempt.
+// nameChild gives an actor's submission an idempotency key that is the same in every attempt, unless the submission
+// already has an ID or a key. The key uses notBefore, the --not-before flag as typed, because a relative time such as
+// 10m resolves differently in each attempt.
 func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error) {
 	if sub.ID != "" || sub.IdempotencyKey != "" {
 		return nil
@@ -121,7 +124,7 @@ func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 	}
 	batch := *spec.Batch
 	batch.Dir, batch.Copy, batch.Exclude, batch.Script = entropy.Directory{Path: batch.Dir.Path}, false, nil, general(batch.Script)
-	if spec.Batch.Copy { // a child that runs in the attempt's own directory is of no use to the next attempt
+	if spec.Batch.Copy { // otherwise keep the path: the next attempt cannot reuse a child that ran in this attempt's directory
 		batch.Dir.Path = general(batch.Dir.Path)
 	}
 	for _, variables := range []*map[string]string{&spec.Env, &batch.Variables} {
@@ -136,8 +139,9 @@ func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 	spec.Batch = &batch
 }
 
-// childIDs returns an ID generator for the jobs of a job file. They refer to each other by ID, so idempotency keys
-// are not enough. In an actor, every attempt generates the same IDs.
+// childIDs returns an ID generator for the jobs of a job file. Inside an actor it generates the same IDs in every
+// attempt, so that a restarted actor does not submit the jobs twice. Idempotency keys would not be enough, because the
+// jobs refer to each other by ID.
 func childIDs(ctx context.Context, a *cli.App, jobs any) (func() string, error) {
 	if !InActor(a) {
 		return entropy.NewID, nil

@@ -53,8 +53,8 @@ func (f *Flags) RetryChanges(ctx context.Context, a *cli.App, ids []entropy.JobI
 	return c, files.Upload(ctx, a, service, a.NewPatience(cli.SendPatience))
 }
 
-// keepSetup handles --setup-file without --setup when one job is retried. It keeps the setup of that job, or of an
-// array's newest retry, and adds the new files to it.
+// keepSetup handles a retry of one job with --setup-file but no --setup. It reuses the job's setup command and adds the
+// new files to the old ones. For an array that was retried before, it takes the setup of the newest retry.
 func (f *Flags) keepSetup(ctx context.Context, service cli.Client, ids []entropy.JobID) error {
 	if f.setup != "" || len(f.setupFiles) == 0 || len(ids) != 1 {
 		return nil

@@ -24,13 +24,13 @@ func Clone(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []s
 		return entropy.SubmitResult{}, err
 	}
 	if f.id == "" && InActor(a) {
-		sub.ID = "" // see nameChild
+		sub.ID = "" // nameChild then derives a key that is the same in every attempt
 	}
 	_, result, err := Deliver(ctx, a, sub, files, f.NotBefore)
 	return result, err
 }
 
-// changed returns a submission that copies old, with the given flags and argv applied.
+// changed returns a submission for a copy of the old job, modified by the flags and argv.
 func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []string) (entropy.Submission, Files, error) {
 	given := f.given
 	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the other multi-node flags require --nodes
@@ -86,8 +86,8 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	return sub, files, sub.Spec.Validate()
 }
 
-// keepBatch copies the script and batch settings to the clone of an sbatch job. reshaped means that the clone has a
-// new command or node count, which is an error.
+// keepBatch copies the script and batch settings to the clone of an sbatch job. The "reshaped" argument means that the
+// user gave a new command or node count, which is an error for such a job.
 func keepBatch(sub *entropy.Submission, old *entropy.JobSpec, reshaped bool) error {
 	if old.Batch == nil {
 		return nil
@@ -119,8 +119,8 @@ func takeNodes(take func(to, from *entropy.Nodes)) func(to, from *entropy.JobSpe
 	}
 }
 
-// takeDependencies returns a function that replaces the --input-from dependencies if results is set, and the --after
-// dependencies otherwise.
+// takeDependencies returns a function that copies one kind of dependency between specs and keeps the other kind. It
+// copies those from --input-from if its argument is true, and those from --after otherwise.
 func takeDependencies(results bool) func(to, from *entropy.JobSpec) {
 	return func(to, from *entropy.JobSpec) {
 		kept := slices.DeleteFunc(slices.Clone(to.After), func(d entropy.Dependency) bool { return d.Into != "" == results })

@@ -50,7 +50,7 @@ func placeholder(a *entropy.ArraySpec) string {
 	return a.Replace
 }
 
-// find returns the input that a job sees under a name, or nil.
+// find returns the input at the given path in the job's directory, or nil.
 func (files Files) find(name string) *inputFile {
 	for i := range files {
 		if files[i].Path == name {
@@ -60,14 +60,14 @@ func (files Files) find(name string) *inputFile {
 	return files.inTree(name)
 }
 
-// providedElsewhere reports whether a name may be among files that are not on this machine: the
-// results of other jobs, or a project that was uploaded earlier.
+// providedElsewhere reports whether the job may get the named file from a source that cannot be checked on this
+// machine: the results of another job, or a project that was uploaded earlier.
 func providedElsewhere(spec *entropy.JobSpec, name string) bool {
 	top, _, _ := strings.Cut(path.Clean(name), "/")
 	return spec.Project != nil || slices.ContainsFunc(spec.After, func(d entropy.Dependency) bool { return d.Into == top })
 }
 
-// shipCommand adds the file that a relative command names to the job's inputs.
+// shipCommand handles a command with a relative path, such as ./train, by adding that file to the job's inputs.
 func (files *Files) shipCommand(ctx context.Context, spec *entropy.JobSpec, dir string) error {
 	name := spec.Command[0]
 	in := files.find(path.Clean(name))

@@ -18,7 +18,7 @@ func Prepare(ctx context.Context, a *cli.App, f *Flags, args []string) (sub entr
 		return sub, nil, err
 	}
 	if f.id == "" && InActor(a) {
-		sub.ID = "" // see nameChild
+		sub.ID = "" // nameChild then derives a key that is the same in every attempt
 	}
 	if err = f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err

@@ -48,8 +48,9 @@ type Flags struct {
 // NoRequeueTimeout is how long a job with --no-requeue waits for a lost worker.
 const NoRequeueTimeout = 10 * time.Second
 
-// OrScript calls do with f and args. If there is no "--" and the first argument is a local script, do instead gets
-// the flags merged with the script's header, and a command line that runs the script.
+// OrScript passes f and args to the callback, unless the command line has no "--" and its first argument is a local
+// script. In that case it passes the flags merged with those in the script's header, and a command line that runs the
+// script.
 func (f *Flags) OrScript(a *cli.App, args []string, do func(f *Flags, argv []string) error) error {
 	if f.given.ArgsLenAtDash() >= 0 || len(args) == 0 {
 		return do(f, args)

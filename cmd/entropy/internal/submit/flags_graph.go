@@ -114,8 +114,8 @@ func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
 	return spec, err
 }
 
-// readLines reads the lines of a file as an array; "-" is standard input. It skips
-// blank lines, which would turn rm -r results/{} into rm -r results/.
+// readLines returns a job array with one member for each line of a file, or of standard input if name is "-". It skips
+// blank lines, which would turn "rm -r results/{}" into "rm -r results/".
 func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	raw := a.Stdin
 	if name != "-" {

@@ -72,8 +72,8 @@ func (f *inputFile) makeExecutable() {
 	}
 }
 
-// maxListed is the most entries of an input directory that a spec lists individually, which workers of all versions
-// support. A larger directory is uploaded as a tree.
+// maxListed is the largest number of entries for which an input directory is listed file by file in the job's spec.
+// Workers of all versions support that form. A larger directory is uploaded as a single [entropy.Tree].
 const maxListed = 32
 
 // gatherInputs finds and hashes the files at paths. Each file or directory keeps its base name. Directories are

@@ -156,8 +156,8 @@ var options = []option{
 type option struct {
 	name, letter, usage string
 	value               func(*Flags) any // a pointer to the flag's variable, or a pflag.Value
-	// take copies the flag's fields to the spec of an existing job, for clone and schedule update. It is nil if the
-	// flag is not part of the spec, or only modifies another flag.
+	// take copies the spec fields that this flag sets into the spec of an existing job, for "entropy clone" and
+	// "entropy schedule update". It is nil if the flag is not part of the spec, or only modifies another flag.
 	take func(to, from *spec)
 }
 

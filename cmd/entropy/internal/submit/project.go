@@ -70,8 +70,8 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 	return ProjectFiles(s), nil
 }
 
-// ProjectOptions returns the options for listing a project. In a batch job, they leave out its
-// output files, which differ between attempts.
+// ProjectOptions returns the options for listing a project's files. If this command runs inside a batch job, the
+// options exclude that job's output files, which differ between attempts.
 func ProjectOptions(a *cli.App, links map[string]string) snapshot.Options {
 	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: links}
 	if dir := a.Env("ENTROPY_BATCH"); dir != "" {
@@ -156,7 +156,7 @@ func (files Files) inTree(name string) *inputFile {
 	return nil
 }
 
-// PathBelow returns the slash-separated path of a file in a directory, or "" if it is not in it.
+// PathBelow returns the slash-separated path of file relative to dir, or "" if the file is not inside dir.
 func PathBelow(dir, file string) string {
 	absDir, dirErr := filepath.Abs(dir)
 	absFile, fileErr := filepath.Abs(file)
@@ -167,8 +167,8 @@ func PathBelow(dir, file string) string {
 	return filepath.ToSlash(name)
 }
 
-// checkExcluded returns an error if name exists in the local project directory. Callers use it for names that are
-// missing from the upload.
+// checkExcluded is called for a file that the job needs but that is missing from the upload. It returns an error if the
+// file exists in the local project directory, which means that it was excluded, for example by .entropyignore.
 func (files Files) checkExcluded(name string) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
 	if i < 0 || !entropy.LocalPath(path.Clean(name)) {
@@ -181,8 +181,9 @@ func (files Files) checkExcluded(name string) error {
 	return nil
 }
 
-// checkHidden returns an error if an input kept from the old job shadows a different version in the new project. If
-// the old job had a project too, it only warns, because the input was then meant to override it.
+// checkHidden applies when a copy of an old job gets a new project. Inputs take precedence over project files, so an
+// input kept from the old job can hide a different version in the project. That is an error, unless the old job also
+// had a project: the input was then meant as an override, so checkHidden only warns.
 func (files Files) checkHidden(a *cli.App, spec, old *entropy.JobSpec) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
 	if i < 0 {

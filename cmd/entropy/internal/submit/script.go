@@ -48,9 +48,9 @@ const (
 	maxHeader     = 64 << 10 // bytes of a script that are scanned for directives
 )
 
-// readScript reads the local program that the given word refers to, if it should be uploaded: a script, along with its
-// header flags, or a binary with a relative path. It returns nil if word names a command on the worker, and an error if
-// the file cannot be executed anywhere.
+// readScript examines the first word of the job's command, and reads the local program of that name if it should be
+// uploaded. That is the case for a script, whose header flags are read too, and for a binary given by a relative path.
+// It returns nil if the word names a command on the worker, and an error if the file cannot be executed anywhere.
 func (f *Flags) readScript(word string) (*script, error) {
 	info, err := os.Stat(word)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() || f.Spec.Handler != "" {
@@ -287,7 +287,8 @@ func override(dst, src *pflag.FlagSet) (err error) {
 	return err
 }
 
-// execInProject ends the shell command that runs a script of the project.
+// execInProject is the last part of the "sh -c" command that runs a script located in the job's project. $0 is the
+// script's path within the project.
 const execInProject = `exec "./$0" "$@"`
 
 // argv returns the command line that runs the uploaded script through its #! line, in the job's directory.

@@ -88,7 +88,7 @@ func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Opt
 	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout",
 		"partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
 		if at := slices.Index(b.Translation.Words, "--"+flag); at >= 0 && given.Has(option) {
-			_ = overrides.Set(flag, b.Translation.Words[at+1]) // the directive reports an invalid value
+			_ = overrides.Set(flag, b.Translation.Words[at+1]) // s.flags parses the same value below, and reports it if invalid
 		}
 	}
 	b.Flags, err = s.flags(overrides)
@@ -113,7 +113,7 @@ func (b *BatchScript) readNodeFile() error {
 	return nil
 }
 
-// SetArrayVariables sets the SLURM_ variables that describe an array, or removes them for nil.
+// SetArrayVariables sets the SLURM_ variables that describe an array, or removes them if array is nil.
 func SetArrayVariables(v map[string]string, array *entropy.ArraySpec) {
 	maps.DeleteFunc(v, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_ARRAY_TASK_") })
 	if array != nil {

@@ -24,8 +24,8 @@ type foreignLine struct {
 	words []string
 }
 
-// readForeign converts directives to Slurm options, and returns a note for each part that it ignores. The unusable
-// function returns why an option is ignored, or "" if it is supported.
+// readForeign converts directives to Slurm options, and returns a note for each part that it ignores. The "unusable"
+// callback returns why an option is ignored, or "" if it is supported.
 func readForeign(path string, lines []foreignLine, unusable func(option string) string) (all slurm.Options, notes []string) {
 	all, table := slurm.Options{}, slurm.Sbatch()
 	for _, l := range lines {

@@ -24,7 +24,7 @@ type translation struct {
 	Shape   slurm.Shape
 	Words   []string
 	notes   []string       // warnings about differences from Slurm
-	AnyOf   []entropy.Need // alternatives, which no flag can express
+	AnyOf   []entropy.Need // alternative requirements, as from --constraint 'a|b', which no flag can express
 }
 
 func (t *translation) add(name, value string) {
@@ -62,7 +62,7 @@ func translate(o slurm.Options, now time.Time) (*translation, error) {
 	return t, nil
 }
 
-// place translates --nodelist and --constraint. A feature is a worker's label with the value yes.
+// place translates --nodelist and --constraint. The Slurm feature NAME corresponds to the worker label NAME=yes.
 func (t *translation) place() error {
 	hosts, err := slurm.ExpandHosts(t.options["nodelist"])
 	switch {
@@ -105,7 +105,7 @@ func (t *translation) place() error {
 	return nil
 }
 
-// features returns the labels, as KEY=VALUE, of features that are joined by & or commas.
+// features converts a list of Slurm features, joined by & or commas, to worker labels of the form KEY=VALUE.
 func features(list string) (labels []string) {
 	for name := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == '&' || r == ',' }) {
 		if !strings.Contains(name, "=") {

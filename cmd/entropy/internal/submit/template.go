@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// Template holds the flags of submit that describe the job of a schedule.
+// Template holds the job flags, shared with "entropy submit", that describe the job that a schedule runs.
 type Template struct {
 	flags Flags
 }
@@ -118,7 +118,8 @@ func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
 	}
 }
 
-// keepUnreplaced copies the old job's inputs to spec, except those that a new file or directory of the same name replaces.
+// keepUnreplaced copies the old job's inputs to spec. It skips an input if files has a new file or directory of the
+// same name.
 func (files Files) keepUnreplaced(spec, old *entropy.JobSpec) {
 	top := func(path string) string { name, _, _ := strings.Cut(path, "/"); return name }
 	given := make(map[string]bool)

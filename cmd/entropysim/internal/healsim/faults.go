@@ -93,7 +93,7 @@ func FlakyJobs(w *World, _ *entropy.Job, _ entropy.WorkerID, f *Fate) {
 	}
 }
 
-// Until returns a fault that applies the given one until *repaired becomes true.
+// Until wraps a fault so that it stops applying once *repaired is true.
 func Until(repaired *bool, fault Fault) Fault {
 	return func(w *World, j *entropy.Job, worker entropy.WorkerID, f *Fate) {
 		if !*repaired {
@@ -108,7 +108,8 @@ func hash(id entropy.JobID) uint32 {
 	return h.Sum32() >> 8
 }
 
-// Named returns the first alarm about the bad worker on the given detection channel, or nil if there is none.
+// Named returns the first alarm of the given kind (such as entropy.ChannelSlow) about the faulty worker, or nil if
+// there is none.
 func (w *World) Named(channel string) *Alarm {
 	for i := range w.Alarms {
 		if a := &w.Alarms[i]; a.Channel == channel && a.Entity == entropy.Entity(entropy.KindWorker, string(Bad)) {
@@ -118,7 +119,7 @@ func (w *World) Named(channel string) *Alarm {
 	return nil
 }
 
-// Count returns the number of alarms raised on the given detection channel.
+// Count returns the number of alarms of the given kind, such as entropy.ChannelSlow.
 func (w *World) Count(channel string) (n int) {
 	for _, a := range w.Alarms {
 		if a.Channel == channel {

@@ -39,8 +39,9 @@ func BlackHole(seed uint64, slots, attempts int, named bool) int {
 	return failed
 }
 
-// FailingEverywhere simulates an array that fails on every worker. It returns the array's duration with brakes divided
-// by its duration without them.
+// FailingEverywhere simulates an array whose jobs fail on every worker. With remedies on, the scheduler throttles
+// assignments to workers on which jobs keep failing, which can only delay such an array. The result is the array's
+// duration with remedies divided by its duration without them.
 func FailingEverywhere(seed uint64, slots, attempts, members int) float64 {
 	run := func(remedies bool) float64 {
 		took, _ := New(Config{Workers: 3, Slots: slots, Remedies: remedies, Seed: seed, Tick: time.Second,
@@ -51,8 +52,8 @@ func FailingEverywhere(seed uint64, slots, attempts, members int) float64 {
 }
 
 // HealthyLab simulates four users of one tenant on five healthy GPU workers, one of which has small GPUs. One user's
-// jobs are often broken, another's are flaky, and a third's do not fit the small GPUs. It returns how often a brake
-// held a user back from a worker or GPU on which that user's jobs had never failed.
+// jobs are often broken, another's are flaky, and a third's do not fit the small GPUs. The second result counts how
+// often the scheduler throttled or blocked a user on a worker or GPU where that user's jobs had never failed.
 func HealthyLab(seed uint64, days int) (w *World, wronged int) {
 	type place struct {
 		user   brake.ID

@@ -1,6 +1,6 @@
-// Package healsim plays batches of jobs on a fleet with a faulty worker, in virtual time. The job
-// and worker state machines, the planner, the peer comparison, the built-in rules and, on request,
-// the analyzer are the real ones. Only the processes and the delays between the parts are modeled.
+// Package healsim simulates batches of jobs on a fleet with a faulty worker, in virtual time. It uses the production
+// code for the job and worker state machines, the planner, the detection of faulty workers (package peers), the
+// built-in rules and, optionally, the analyzer. Only the processes and the delays between the parts are modeled.
 package healsim
 
 import (
@@ -22,7 +22,7 @@ import (
 // The modeled delays.
 const (
 	startDelay  = 20 * time.Millisecond  // from an assignment until its process starts; also the duration of an immediate failure
-	remedyDelay = 300 * time.Millisecond // from an alarm through the ledger, a rule and an action to its remedy
+	remedyDelay = 300 * time.Millisecond // from an alarm until its remedy is applied, by way of the ledger, a rule and an action
 )
 
 // Fate describes the simulated duration and outcome of an attempt.
@@ -53,8 +53,8 @@ type World struct {
 	Rand *rand.Rand
 
 	Alarms    []Alarm
-	Applied   map[string]int // remedies, by command
-	Refused   int            // remedies that a guard refused
+	Applied   map[string]int // number of remedies applied, such as quarantines, by action command
+	Refused   int            // number of remedies refused, because of a safety limit or an alarm that had ended
 	Refunds   int
 	Attempts  map[entropy.WorkerID]int // number of finished attempts, by worker
 	Hung      int
@@ -215,7 +215,7 @@ func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
 	if j.State.Terminal() {
 		delete(w.jobs, id)
 	} else if j.State == entropy.Retrying {
-		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // may fail, because a refunded failure sets a second timer
+		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // may fail: if RefundFailure excused the attempt, the job has two timers
 	}
 	return nil
 }
@@ -284,7 +284,9 @@ func (w *World) complete(c entropy.Completion, worker entropy.WorkerID) {
 	}
 }
 
-// react applies the restrictions, refunds and alarms that the peer comparison has produced, as package healing does.
+// react acts on the output of the monitor that compares workers, as package healing does in production. It updates the
+// workers' restrictions, stops counting job failures that are blamed on a quarantined worker, and passes alarms to the
+// rules.
 func (w *World) react() {
 	for w.monitor.Pending() {
 		out := w.monitor.Take()

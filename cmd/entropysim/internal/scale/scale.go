@@ -34,8 +34,9 @@ type Estimate struct {
 	Refill  time.Duration // 99th percentile, from the end of a job to the start of the next in its slot
 }
 
-// busiest returns the most workers that a shard gets. The largest queue is placed first, each on
-// the emptiest shard; one that would fill more than half a shard is split.
+// busiest distributes the queues over the shards, and returns the number of workers on the fullest shard. Queues are
+// placed from largest to smallest, each on the emptiest shard. A queue that is larger than half an average shard is
+// first split into equal parts.
 func (f *Fleet) busiest() int {
 	total := 0.0
 	for k := range f.Queues {
@@ -134,8 +135,8 @@ func (s *shard) commit() {
 	})
 }
 
-// work runs jobs back to back in one slot. Each costs four unbatched calls: a submission and, in sequence, the
-// completion, the claim and the ACK.
+// work runs jobs back to back in one slot. Each job costs four unbatched calls. One is its submission. The other three
+// happen in sequence: the worker reports a completion, claims the next job, and acknowledges its start.
 func (s *shard) work() {
 	s.after(time.Duration(s.chance.ExpFloat64()*float64(s.Job)), func() {
 		ended := s.now
