@@ -148,9 +148,9 @@ func (c *Config) memberlist(name string, d *delegate) (*memberlist.Config, error
 	if c.Profile == WAN {
 		m = memberlist.DefaultWANConfig()
 	}
-	// By default, a suspicion waits up to six times longer for other nodes to confirm it, and memberlist expects
-	// confirmations even from recently dead nodes. In a cluster of four with one dead node, detecting a second
-	// failure took over 14 s. With the WAN profile it could take minutes.
+	// By default, memberlist waits up to six times longer for others to confirm a suspected failure, and expects that
+	// even from recently dead nodes. In a cluster of four with one dead node, detecting a second failure took over 14
+	// s. With the WAN profile it could take minutes.
 	m.SuspicionMaxTimeoutMult = 2
 	if c.Profile == Fast {
 		m.ProbeInterval, m.ProbeTimeout = 500*time.Millisecond, 250*time.Millisecond

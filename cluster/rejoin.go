@@ -86,8 +86,9 @@ func (m *Membership) missing(ctx context.Context) []string {
 	return choose(seeds, failed, have, rand.Float64())
 }
 
-// choose picks the addresses to try: the seeds, and this node's share of the failed members. luck is a random number in
-// [0, 1) that decides whether a fractional share is rounded up.
+// choose picks the addresses to try: the seeds and a random sample of the failed members. It skips the addresses in
+// "have", which belong to live members. The sample size is maxClusterRejoins divided among the live members. The "luck"
+// argument is a random number in [0, 1) that decides whether a fractional size is rounded up.
 func choose(seeds, failed, have []string, luck float64) []string {
 	absent := func(from []string) []string {
 		from = slices.DeleteFunc(slices.Clone(from), func(a string) bool { return slices.Contains(have, a) })

@@ -41,7 +41,7 @@ func newRoster() *roster {
 	return &roster{members: make(map[string]*entropy.Member), leaving: make(map[string]bool)}
 }
 
-// see applies a sighting and returns the resulting event, if any.
+// see applies a memberlist notification to the roster, and returns the resulting event, if any.
 func (r *roster) see(s sighting, now time.Time) (Event, bool) {
 	m := r.members[s.instance]
 	switch {

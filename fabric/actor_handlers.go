@@ -16,8 +16,8 @@ const actorKeys = "actor-keys"
 
 type actorClientKey struct{}
 
-// withActorClients wraps the worker's handlers, so that one that runs an actor job gets a client in its context.
-// The client uses the worker's connection settings and the attempt's token.
+// withActorClients wraps the worker's handlers. When a handler runs an actor job, the wrapper adds an API client to its
+// context. The client uses the worker's connection settings and the token of the job's current attempt.
 func (c *WorkerConfig) withActorClients(servers func() string) map[string]worker.Handler {
 	all := make(map[string]worker.Handler, len(c.Handlers))
 	for name, handle := range c.Handlers {

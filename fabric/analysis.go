@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
-// The files of the ledger in the data directory.
+// The data directory files that belong to the ledger, the event database that anomaly detection reads.
 const (
 	LedgerFile  = analysis.LedgerFile
 	HashKeyFile = analysis.HashKeyFile // key for hashing personal data; if it is lost, old and new hashes no longer match
@@ -68,8 +68,8 @@ func (a *AnalyzerConfig) Validate() error {
 
 // RulesConfig selects the rules that respond to the analyzer's findings.
 type RulesConfig struct {
-	// File is the path of the rule file, which is reloaded when it changes. "" selects the built-in rules, which
-	// apply remedies and otherwise only suggest actions (docs/analysis/rules.md).
+	// File is the path of the rule file, which is reloaded when it changes. "" selects the built-in rules, which act on
+	// faulty workers and stuck jobs, and only suggest actions for other findings (docs/analysis/rules.md).
 	File string
 	// Off disables all rules.
 	Off bool
@@ -104,7 +104,8 @@ func (l *LedgerConfig) Validate() error {
 	return l.ClickHouse.Validate()
 }
 
-// notifiedFile holds the time up to which the notifications of ended jobs were requested.
+// notifiedFile holds the notifier's progress as a timestamp. Notifications have been requested for all jobs that ended
+// before that time.
 const notifiedFile = "notified"
 
 // openAnalysis opens the analysis engine, the notifier and the activity watcher. All three subscribe to the journal's commits.
@@ -136,7 +137,7 @@ func (c *Control) connectAnalysis(ctx context.Context) error {
 		return err
 	}
 	c.activity.Connect(activity.Config{Healer: c.analysis.Healer(), Policy: c.system.Policy, Notify: c.notifier.Tell, Logger: c.cfg.Logger})
-	// This relay batches events for longer, because each delivery also wakes all consumers of the ledger.
+	// Batch for longer than the other relays do, because each delivery also wakes all consumers of the ledger.
 	if err := c.addRelay(outbox.Config{Name: "ledger", Sink: c.analysis.Sink(), Gather: 5 * relayInterval}); err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (b *BackupConfig) Validate() error {
 // BackupFile is the file in a data directory that records the outcome of its last backup.
 const BackupFile = "backup.json"
 
-// notBackedUp lists the files that a start recreates, or that belong to this machine.
+// notBackedUp lists the files that backups skip, because they are recreated at startup or are specific to this machine.
 var notBackedUp = []string{
 	busDir, BackupFile, retention.DiskFile, retention.JumpFile, SupersededFile, URLFile,
 	followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus,
@@ -112,8 +112,8 @@ func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
 	return res, err
 }
 
-// ScrubBackups runs [backup.Scrub]. If the location has backups of conf.Dir, it notes the
-// outcome there for the status.
+// ScrubBackups checks the integrity of stored backups with [backup.Scrub]. If conf.Dir has been backed up to that
+// location, it records the outcome in that directory's [BackupFile], from which the status reports it.
 func ScrubBackups(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubResult, error) {
 	if conf.Dir == "" {
 		return backup.Scrub(ctx, conf)

@@ -27,8 +27,8 @@ type backupNote struct {
 type backupRecord struct {
 	entropy.BackupStatus
 	LocationID string `json:"location_id,omitempty"`
-	Verified   string `json:"verified,omitempty"`  // name of the backup taken at At, if it was verified
-	ScrubDue   bool   `json:"scrub_due,omitempty"` // a backup has made the last scrub's result obsolete
+	Verified   string `json:"verified,omitempty"`  // name of the last verified backup, whose time is in the At field
+	ScrubDue   bool   `json:"scrub_due,omitempty"` // check the stored backups again: the last check failed or is out of date
 	Revision   int    `json:"revision"`            // incremented on each save, to tell the newer of two copies without a clock
 }
 
@@ -127,7 +127,7 @@ func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (back
 		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s",
 			n, res.Backups, VerifyBackupsCommand(r.Place, conf.Dir, conf.KeyFile))
 	}
-	switch { // a scrub replays no journal, so it cannot verify a backup itself
+	switch { // verifying needs a journal replay, so a scrub can only withdraw or restore an earlier verification
 	case newestDamaged(&res), res.Newest < r.Verified: // the newest backup is damaged, or the verified one is gone
 		r.VerifiedAt = nil
 	case res.Newest == r.Verified: // it may have been repaired

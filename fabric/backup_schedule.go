@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	// backupPoll is the longest sleep of the schedule, so that it notices manual backups and
-	// a changed clock. It is also the first pause after a failure.
+	// backupPoll is the longest time that the backup loop sleeps, so that it notices manual backups and clock changes.
+	// It is also the first retry delay after a failure.
 	backupPoll = time.Minute
 	// backupBackoff limits the pause after a failure, which doubles each time.
 	backupBackoff = time.Hour
 )
 
-// backupSchedule runs a control plane's periodic backups and scrubs. It keeps its intervals even if the clock jumps
-// or a full disk prevents writing BackupFile.
+// backupSchedule runs a control plane's periodic backups and scrubs (integrity checks of the stored backups). It keeps
+// its intervals even if the clock jumps or a full disk prevents writing BackupFile.
 type backupSchedule struct {
 	conf         BackupConfig
 	dir, version string
 	log          *slog.Logger
 	now          func() time.Time
 	sleep        func(context.Context, time.Duration) error
-	latest       *atomic.Pointer[backupRecord] // as last saved, successfully or not
+	latest       *atomic.Pointer[backupRecord] // the record last passed to save, even if writing it failed
 
 	rest time.Duration // minimum remaining sleep before the next backup, regardless of the wall clock
 	made bool          // this schedule has made at least one backup
@@ -61,8 +61,8 @@ func (s *backupSchedule) run(ctx context.Context) {
 	}
 }
 
-// untilDue returns the time remaining until the given interval has passed since *last. If *last is in the future, it
-// came from a wrong clock, and the task counts as never done.
+// untilDue returns how long it is until a periodic task is due again, given its last run and its interval. A last run
+// in the future was recorded with a wrong clock, so the task is then due at once.
 func (s *backupSchedule) untilDue(last *time.Time, every time.Duration) time.Duration {
 	if last == nil || last.After(s.now().Add(backupPoll)) {
 		return 0
@@ -70,7 +70,7 @@ func (s *backupSchedule) untilDue(last *time.Time, every time.Duration) time.Dur
 	return last.Add(every).Sub(s.now())
 }
 
-// step makes the backup and the scrub that are due.
+// step makes a backup if one is due, and then checks the stored backups if that is due.
 func (s *backupSchedule) step(ctx context.Context) error {
 	if s.rest <= 0 && s.untilDue(s.record().At, s.conf.Every) <= 0 {
 		keep := s.conf.Keep

@@ -35,8 +35,8 @@ type BusConfig struct {
 	// Replicas is the replication factor of each stream in an external cluster. 0 means 3 if the cluster has that
 	// many servers, and otherwise 1.
 	Replicas int
-	// Sources lists the subject tokens under which external sources may publish multi-token subjects. For example,
-	// "plc" allows events.normalized.plc.>.
+	// Sources lists the prefixes below events.normalized under which external systems may publish subjects of any
+	// depth. For example, "plc" allows events.normalized.plc.>.
 	Sources []string
 	// CredsFile or NKeySeedFile holds the credential for the external server. CAFile holds its CA certificate as
 	// PEM; "" means the system's roots.
@@ -56,8 +56,8 @@ var defaultBusPort = "4222"
 // OwnExecutor is the name of the control plane's own executor.
 const OwnExecutor = orders.OwnExecutor
 
-// openOrders starts the bus and the relay that publishes the journal on it. Loading a large JetStream store is
-// deferred until the opened channel is closed.
+// openOrders starts the dispatcher that sends actions to executors, the bus, and the relay that publishes journal
+// events on the bus. Loading a large JetStream store is deferred until the "opened" channel is closed.
 func (c *Control) openOrders(ctx context.Context, opened <-chan struct{}) (err error) {
 	conf := orders.Config{
 		Dir: c.cfg.DataDir, Journal: c.journal, Tokens: c.tokens, User: c.auth.User, Logger: c.cfg.Logger, Barrier: c.cfg.pair.barrier,

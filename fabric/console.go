@@ -14,7 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/overview"
 )
 
-// historyJobs limits the number of the last day's jobs that are loaded into the history at startup.
+// historyJobs limits how many recently ended jobs are loaded into the history at startup. It also limits the events
+// that are read for each worker.
 const historyJobs = 10_000
 
 // loadHistory loads the history of jobs and workers from before this start.
@@ -43,7 +44,7 @@ func (c *Control) loadHistory(ctx context.Context) {
 // History returns the jobs that each worker has run since the given time. It covers at most one day.
 func (c *Control) History(since time.Time) entropy.History { return c.history.History(since) }
 
-// dismissedFile lists the concerns that users have dismissed from the console's overview.
+// dismissedFile lists the problems that users have dismissed from the console's overview.
 const dismissedFile = "dismissed.json"
 
 func (c *Control) overview() *overview.Overview {
@@ -60,8 +61,8 @@ func (c *Control) workerURL() string {
 	return strings.Replace(c.URL(), "127.0.0.1", host, 1)
 }
 
-// LoginURL returns the address of the console with a code that signs one browser in as
-// the holder of the first admin token, once, within ten minutes.
+// LoginURL returns a link that signs a browser in to the web console with the initial admin token. The link works once,
+// and expires after ten minutes.
 func (c *Control) LoginURL() (string, error) {
 	text, err := identity.ReadSecretFile(filepath.Join(c.cfg.DataDir, AdminTokenFile))
 	if err != nil {

@@ -85,21 +85,21 @@ type ControlConfig struct {
 	Ledger LedgerConfig
 	// Backup configures scheduled backups.
 	Backup BackupConfig
-	// AllowStandby lets administrators keep a copy of the data directory, with all keys; see
-	// [RunStandby].
+	// AllowStandby lets administrators run a standby, which replicates the data directory, including all secret keys;
+	// see [RunStandby].
 	AllowStandby bool
-	// Witness names the worker that decides which control plane of a synchronous pair continues alone; see
-	// [RunControl]. "" uses the partner's choice, if it has one.
+	// Witness names the worker that acts as the tiebreaker of a synchronous pair. If the two control planes lose contact, it
+	// decides which one continues alone; see [RunControl]. "" uses the other control plane's choice, if it has one.
 	Witness string
 	// Executors configures the action commands that the control plane executes itself, in addition to Builtin.
 	Executors all.Config
-	// Builtin lists the commands on its own jobs and workers that the control plane executes. Nil means all, and
-	// empty means none. If Executors provides the same command, that takes precedence.
+	// Builtin lists the enabled built-in action commands, such as restart_job, which the control plane executes itself.
+	// Nil means all, and empty means none. If Executors provides the same command, that takes precedence.
 	Builtin []string
 
 	Version string
 	Logger  *slog.Logger // nil discards
-	// CommitMark is the journal's test hook; nil in production.
+	// CommitMark is a test hook that the journal calls before (true) and after (false) each commit; nil in production.
 	CommitMark func(inFlight bool)
 
 	pair *pairHost // set by RunControl, which then owns the lock and the port
@@ -173,7 +173,7 @@ type Control struct {
 
 	listener  net.Listener
 	server    *api.Server
-	overtaken chan entropy.Position // receives a position that this journal lacks
+	overtaken chan entropy.Position // signals that another control plane has taken over; see superseded
 
 	secure    bool        // TLS is served
 	serverTLS *tls.Config // TLS configuration for the embedded bus; nil without TLS
@@ -221,7 +221,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		c.openAnalysis, // registers the last subscribers to the journal's commits
 		c.openIdentity, // the first step that appends to the journal
 		func(ctx context.Context) error { return c.openOrders(ctx, opened) },
-		c.startActors, // issues orders, and starts the clock of the leases
+		c.startActors, // dispatches pending actions; leases can expire from here on
 		c.finishTakeover,
 		c.recordFailovers,
 		c.connectAnalysis,
@@ -264,7 +264,7 @@ func (c *Control) lock() (err error) {
 		c.dir = c.cfg.pair.dir
 		return nil
 	}
-	retention.MakeRoomToStart(c.cfg.DataDir, c.cfg.Logger) // even the lock needs space
+	retention.MakeRoomToStart(c.cfg.DataDir, c.cfg.Logger) // even creating the lock file needs disk space
 	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
 		return err
 	}
@@ -320,7 +320,7 @@ func (c *Control) abortOpen(err error) error {
 	return err
 }
 
-// startActors recovers the actors, and connects the parts that were opened before them.
+// startActors restores the actors from the journal, and then passes them to the dispatcher and the retention keeper.
 func (c *Control) startActors(ctx context.Context) (err error) {
 	conf := actors.Config{
 		Journal: journalPort{c.journal}, Numbers: c.journal, Store: c.store, Checkpoints: c.store, Disk: c.store,

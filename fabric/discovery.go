@@ -54,7 +54,8 @@ func (c *Control) pin() [32]byte {
 	return identity.PinBytes(pin)
 }
 
-// discoveryKeys returns a lookup for the discovery keys of the cluster and of the valid join tokens.
+// discoveryKeys returns a function that looks up, by ID, the key that authenticates a discovery query. It knows the
+// cluster's keys, those of valid join tokens and, with TrustLAN, the publicly known open key.
 func (c *Control) discoveryKeys() func(discovery.KeyID) []byte {
 	return func(id discovery.KeyID) []byte {
 		if key := c.keys.DiscoveryKey(id); key != nil {

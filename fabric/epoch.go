@@ -14,11 +14,11 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// SupersededFile (in a control plane's data directory) holds a journal position that a client or worker has seen
-// but the journal lacks. The control plane refuses to start as long as that is the case.
+// SupersededFile marks a control plane's data directory as out of date. It holds a journal position that a client or
+// worker has seen, but that is not in this journal. The control plane refuses to start while it lacks that position.
 const SupersededFile = "superseded"
 
-// EpochFile in a worker's data directory holds the highest epoch it has seen.
+// EpochFile (in a worker's data directory) holds the highest control plane epoch that the worker has seen.
 const EpochFile = identity.EpochFile
 
 // checkSuperseded returns an error if another control plane has superseded this one's journal.
@@ -35,8 +35,9 @@ func (c *Control) checkSuperseded(context.Context) error {
 
 func (c *Control) position() entropy.Position { return journalPort{c.journal}.Position() }
 
-// Superseding returns the position in a data directory's [SupersededFile]. It returns the zero position if there is
-// none, or if the journal now contains that position or belongs to a later generation.
+// Superseding returns the position in a data directory's [SupersededFile]. It returns the zero position if there is no
+// such file or the file no longer applies. It no longer applies once the journal contains that position, or once a
+// restore or promotion has moved the journal to a later generation.
 func Superseding(dir string, r *journal.Reader) (entropy.Position, error) {
 	theirs, err := readSuperseded(dir)
 	if err != nil || r.Contains(theirs) || entropy.Generation(theirs.Epoch) < entropy.Generation(r.Epoch()) {

@@ -11,8 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 )
 
-// failoversFile lists the failovers that the next start must record. It is replicated, so it can list several failovers
-// if a control plane failed between its takeover and that start.
+// failoversFile lists the failovers that the next start must append to the journal as events. It can list several,
+// because a control plane may fail after its takeover but before it appends the event. The file is replicated, so the
+// successor then inherits the entry.
 const failoversFile = "failovers.json"
 
 type notedFailover struct {
@@ -20,8 +21,8 @@ type notedFailover struct {
 	ID string `json:"id"`
 }
 
-// noteFailover makes the next start record that dir, whose lock the caller holds, has taken over
-// from the control plane at an address. If a crash repeats the call, the first cause is kept.
+// noteFailover adds an entry to failoversFile, saying that dir has taken over from the control plane at the address
+// "from". If the call is repeated after a crash, the first cause is kept. The caller holds the lock of dir.
 func noteFailover(dir, from, cause string) error {
 	var all []notedFailover
 	if earlier, err := note.Read[[]notedFailover](dir, failoversFile); err == nil && earlier != nil { // a damaged note must not stop a failover
@@ -34,8 +35,8 @@ func noteFailover(dir, from, cause string) error {
 	return noteForStart(dir, failoversFile, all)
 }
 
-// recordFailovers appends an event for each noted failover. After an error the control plane
-// serves anyway, and the next start tries again.
+// recordFailovers appends an event for each entry in failoversFile. After an error the control plane serves anyway, and
+// the next start tries again.
 func (c *Control) recordFailovers(ctx context.Context) error {
 	all, err := note.Read[[]notedFailover](c.cfg.DataDir, failoversFile)
 	if all == nil {

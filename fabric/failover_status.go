@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// addFailover adds the state of the failover, and its alarm, to a status.
+// addFailover adds to st whether a failover to the standby would work now, and raises an alarm if it would not.
 func (c *Control) addFailover(ctx context.Context, st *entropy.Status) {
 	if c.cfg.pair != nil {
 		st.Failover = c.cfg.pair.plane.Status()
@@ -48,7 +48,7 @@ func (c *Control) strandedWorkers(ctx context.Context) string {
 	if err != nil {
 		return "cannot list the workers: " + err.Error()
 	}
-	names := make(map[string][]string) // by obstacle
+	names := make(map[string][]string) // worker names, by the reason why they might not reconnect
 	for i := range workers {
 		w := &workers[i]
 		if why := c.server.FailoverObstacle(w); why != "" && w.State == entropy.WorkerAlive {
@@ -62,8 +62,8 @@ func (c *Control) strandedWorkers(ctx context.Context) string {
 	return strings.Join(problems, "; ")
 }
 
-// keptAlarms returns an alarm for each old data directory that either host has set aside, until an operator
-// removes it.
+// keptAlarms returns an alarm for each saved copy of a data directory, on this host or the standby's. A host saves such
+// a copy when it has data that the serving control plane lacks. The alarm lasts until an operator removes the copy.
 func (c *Control) keptAlarms() (all []entropy.Alarm) {
 	theirs := c.follower.kept()
 	if c.cfg.pair != nil {

@@ -13,7 +13,7 @@ import (
 // followerFile records that there is an asynchronous standby, so that its absence is noticed after a restart too.
 const followerFile = "standby.seen"
 
-// followerSilence is how long an asynchronous standby may go without a report.
+// followerSilence is how long an asynchronous standby may go without reporting before it counts as unfit to take over.
 const followerSilence = 10 * time.Second
 
 // follower tracks the state of a control plane's asynchronous standby.
@@ -27,7 +27,7 @@ type follower struct {
 	host    string
 	seen    time.Time // time of its last report; zero if it sends none or has no complete copy yet
 
-	copied    standbyCopy // the standby's copy as described in its last request, without the pages
+	copied    standbyCopy // the Settings and Kept fields of the standby's last request
 	damage    error       // the most recent corruption found on this host
 	damagedAt time.Time
 }
@@ -46,8 +46,8 @@ func (f *follower) damaged(_ string, err error) {
 	f.damagedAt = time.Now()
 }
 
-// admit records a standby's request, and reports whether this host's data was ever found damaged. It returns an
-// error within damageTTL of such a finding.
+// admit records a standby's replication request, and reports whether this host's data was ever found damaged. It
+// refuses the request with an error if damage was found within the last damageTTL.
 func (f *follower) admit(theirs standbyCopy) (suspect bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -33,8 +33,8 @@ type GossipConfig struct {
 	Profile string
 }
 
-// listen opens the API's socket. A host that loses power does not close its connections, so TCP keep-alives end
-// them, and their open requests, after five seconds.
+// listen opens the API's socket with short TCP keep-alives. A host that loses power does not close its connections. The
+// keep-alives detect that after five seconds, which ends those connections and their open requests.
 func listen(ctx context.Context, address string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}}
 	return lc.Listen(ctx, "tcp", address)

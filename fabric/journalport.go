@@ -25,8 +25,9 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 	return c.Incarnation, c.ClaimSeq, c.Items, err
 }
 
-// maxModels limits how many queued jobs, at most one per array, EachQueued reads in full to learn their owner and
-// command. The remaining jobs have no known owner, so the brakes of every user in their tenant apply to them.
+// maxModels limits how many queued jobs EachQueued reads in full to learn their owner and command. One job is enough
+// for a whole array. The scheduler needs the owner to throttle a user's jobs on a worker where they keep failing. Jobs
+// beyond the limit have no known owner, so the throttles of every user in their tenant apply to them.
 const maxModels = 1000
 
 // EachQueued implements actors.Journal. It loads the full record only for jobs whose placement depends on earlier
@@ -48,7 +49,7 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 		if j.Spec.Name = t.Name; t.Array != "" && j.Spec.Array == nil {
 			j.Spec.Array = &entropy.ArrayMember{Of: t.Array}
 		}
-		if !t.AllowsRetry { // also true if the job's traits were not loaded, which keeps it off workers on probation
+		if !t.AllowsRetry { // also if traits lacks the job, so that it is never used to test a suspect worker
 			j.Spec.Retry.MaxAttempts = 1
 		}
 		of := cmp.Or(t.Array, q.ID)

@@ -29,12 +29,12 @@ import (
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// pairStartGrace is how long a control plane of a pair must run without serving before it counts as started.
+// pairStartGrace is the delay after which a paired control plane tells systemd that it is ready, even if it is not serving.
 const pairStartGrace = 3 * time.Second
 
 // RunControl runs the control plane of a data directory until ctx ends. If the directory is half of a synchronous pair
 // (see [JoinPair]), the control plane either serves or replicates from its partner, depending on its current role. The
-// function opened, which may be nil, is called each time it starts to serve.
+// "opened" callback, which may be nil, is called each time the control plane starts to serve.
 func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) error {
 	cfg = cfg.withDefaults()
 	h := &pairHost{cfg: cfg, opened: opened}
@@ -54,7 +54,7 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 		return err
 	}
 	defer listener.Close()
-	retention.MakeRoomToStart(cfg.DataDir, cfg.Logger) // even the lock needs space
+	retention.MakeRoomToStart(cfg.DataDir, cfg.Logger) // even creating the lock file needs disk space
 	if h.dir, err = persistence.OpenDir(cfg.DataDir); err != nil {
 		return h.mentionStandby(cmp.Or(persistence.Check(cfg.DataDir), err))
 	}
@@ -74,8 +74,8 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 	return h.mentionStandby(h.plane.Run(ctx))
 }
 
-// mentionStandby returns err unchanged. If there is a standby, it logs advice to use that copy, which the hints in
-// storage errors do not mention.
+// mentionStandby returns err unchanged. If err is not nil and there is a standby, it also logs advice to recover from
+// the standby's copy, because the hints in storage errors do not mention that option.
 func (h *pairHost) mentionStandby(err error) error {
 	paired, _ := IsPaired(h.cfg.DataDir) // a damaged record is reported with its own hint
 	if _, missing := os.Stat(filepath.Join(h.cfg.DataDir, followerFile)); err != nil && (paired || missing == nil) {
@@ -115,8 +115,9 @@ func JoinPair(ctx context.Context, client *entropy.Client, dir string) (err erro
 	return plane.Joined(id, net.JoinHostPort(server.Hostname(), port), server.Scheme == "https", invitation).Write(dir)
 }
 
-// notReplicated returns the files that are private to each control plane of a pair. Unlike a backup, the standby
-// gets the records of uploads and their owners. It needs no relay cursors, because the sinks track their positions.
+// notReplicated returns the files that a paired control plane does not send to its standby. The list differs from
+// notBackedUp in two ways. The standby does get the records of uploads and their owners. It does not get the relays'
+// cursors, because the relays' destinations track which events they have received.
 func notReplicated() []string {
 	return append(slices.DeleteFunc(slices.Clone(notBackedUp), func(name string) bool { return name == "store/upload" || name == "store/owner" }), cursorDir)
 }
@@ -203,7 +204,7 @@ func (c ControlConfig) replica() replica.Dir {
 	return replica.Dir{Path: path, LedgerKeep: cmp.Or(c.Ledger.Keep, analysis.LedgerKeep), LostInStore: retention.LostFiles}
 }
 
-// replacedBus is where a plane that stops serving keeps its embedded bus's files.
+// replacedBus is the directory to which the embedded bus's files are moved when a control plane becomes the standby.
 const replacedBus = busDir + ".replaced"
 
 // Demote implements [plane.Host].
@@ -219,7 +220,7 @@ func (h *pairHost) Demote(ctx context.Context, r plane.Record) error {
 	if history, err := h.cfg.replica().History(ctx); err == nil || r.N > 0 { // otherwise nothing has been replicated here yet
 		position = replica.Position(history).String()
 	}
-	// Requests in the embedded bus must not run when this plane serves again, perhaps months later.
+	// Move the bus's store away, or its pending requests would run when this host serves again, perhaps months later.
 	if _, err := os.Stat(h.dir.Join(busDir)); err == nil {
 		if err := errors.Join(os.RemoveAll(h.dir.Join(replacedBus)), os.Rename(h.dir.Join(busDir), h.dir.Join(replacedBus))); err != nil {
 			return err
@@ -257,7 +258,8 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 	if pos, err = promote(ctx, path); err != nil || r.Role != failover.Left {
 		return pos, cmp.Or(err, note.Remove(dir, SupersededFile))
 	}
-	// The partner may already have started the next generation, and may have run jobs in it.
+	// This host was forced out of the pair. Its partner may have taken over too, and run jobs, so promote once more to
+	// supersede it.
 	scheme := map[bool]string{false: "http", true: "https"}[r.Secure]
 	if err := note.Write(dir, followedFile, followed{Server: fmt.Sprintf("%s://%s", scheme, r.Address)}); err != nil {
 		return pos, err
@@ -306,7 +308,8 @@ func (h *pairHost) handlePromoteRequests(ctx context.Context) {
 	}
 }
 
-// refusePaired returns an error if dir belongs to a pair, so that it cannot be used without regard to its role.
+// refusePaired returns an error if dir belongs to a pair. Only [RunControl] may run such a directory, because it checks
+// whether this host is currently the primary or the standby.
 func refusePaired(dir string) error {
 	if paired, err := IsPaired(dir); err != nil || paired {
 		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a synchronous pair", dir).

@@ -38,10 +38,10 @@ const (
 	fenceInterval  = time.Second
 )
 
-// Promote fails over to the control plane of a data directory. Workers and clients switch to it, and any other
-// control plane of the same cluster stops when it learns of the promotion. Changes that only the other one recorded
-// are lost. Promote returns the journal position from which this one continues. A standby may be running on the
-// directory, but a standalone control plane must be stopped.
+// Promote makes the control plane in dir the cluster's active one. Workers and clients switch to it, and any other
+// control plane of the same cluster stops when it learns of the promotion. Changes that only the other one recorded are
+// lost. Promote returns the journal position from which this one continues. A standby may be running on the directory,
+// but a standalone control plane must be stopped.
 func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) {
 	if err := backup.CheckRestored(dir); err != nil {
 		return pos, err
@@ -137,8 +137,9 @@ func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
 	return *pos, note.Remove(dir, promotedFile)
 }
 
-// fence keeps trying to stop the control plane that this one followed as a standby. Once all workers have moved,
-// nothing else would notify it. Another host may have its address by now, so the call carries no credential.
+// fence runs after a promotion, and keeps telling the former primary to stop. Once all workers have moved here, nothing
+// else would tell the former primary that it was replaced. Another host may have its address by now, so the call
+// carries no credential.
 func (c *Control) fence(ctx context.Context) {
 	old, err := note.Read[followed](c.cfg.DataDir, followedFile)
 	if old == nil && err == nil {

@@ -16,8 +16,8 @@ const relayInterval = 20 * time.Millisecond
 // relayBatch is how many events a sink gets at a time, at most.
 const relayBatch = 2048
 
-// relaySet holds the relays that copy the journal to its sinks. The journal's tap and the bus
-// use it while relays are still being added.
+// relaySet holds the relays, each of which copies journal events to one sink, such as the bus or the ledger. It needs a
+// lock, because callbacks from the journal and the bus use it while relays are still being added.
 type relaySet struct {
 	mu  sync.RWMutex
 	all []*outbox.Relay
@@ -39,7 +39,8 @@ func (s *relaySet) run(ctx context.Context) {
 	running.Wait()
 }
 
-// addRelay adds a relay before Run. The caller sets its name, sink and pace.
+// addRelay creates a relay that copies journal events to conf.Sink. Call it before Run, with conf.Name, conf.Sink and
+// conf.Gather set.
 func (c *Control) addRelay(conf outbox.Config) error {
 	conf.Source, conf.Cursor, conf.Batch, conf.Logger = c.journal, c.dir.Join(cursorDir, conf.Name), relayBatch, c.cfg.Logger
 	relay, err := outbox.New(conf)

@@ -15,8 +15,8 @@ import (
 )
 
 // Repair replaces the damaged journal of a data directory with one that holds all its intact data; see
-// [journal.Repair]. The control plane must be stopped. The damaged file is kept under the name returned in aside.
-// If events are lost, the journal is promoted as by [Promote], because workers and clients may have seen them.
+// [journal.Repair]. The control plane must be stopped. The damaged file is renamed, and the "aside" result is its new
+// path. If events are lost, the journal is promoted as by [Promote], because workers and clients may have seen them.
 func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, err error) {
 	path := filepath.Join(dir, JournalFile)
 	if err := journal.CheckRestored(path); err != nil {
@@ -49,7 +49,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 		return r, "", entropy.Errorf(entropy.CodeConflict, "the repaired journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
 			WithHint(restoreInstead)
 	}
-	// A partial restore may have been unable to list the --no-retry jobs.
+	// Do this after a partial restore too, which may have failed to record the --no-retry jobs that must be held.
 	if r.Damage != "" || partlyRestored(dir) { // promote before the rename, so that a crash cannot install an unpromoted journal
 		if _, err := noteTakeover(ctx, dir, repaired); err != nil {
 			return r, "", err

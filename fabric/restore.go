@@ -34,7 +34,7 @@ type Restoration struct {
 	Events uint64 `json:"events"` // number of journal events verified
 	// Start is the position from which the restored journal continues.
 	Start entropy.Position `json:"-"`
-	// Tokens are valid after the restore, even if they were revoked after the backup.
+	// Tokens lists the tokens that are valid after the restore. It includes any that were revoked after the backup.
 	Tokens []entropy.TokenInfo `json:"valid_tokens,omitempty"`
 	// Held lists the --no-retry jobs that the control plane will hold; see [HeldByTakeover].
 	Held []entropy.JobID `json:"held,omitempty"`
@@ -67,8 +67,9 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restoration, err er
 	return r, err
 }
 
-// unseenFailovers is how many generations the restore of a pair skips. The pair may have failed
-// over since its last backup, and workers accept only a generation above those they have seen.
+// unseenFailovers is how many generations are skipped when a pair's backup is restored. Each failover starts a new
+// generation, and workers reject one that is older than the newest they have seen. Skipping ahead allows for failovers
+// that happened after the backup.
 const unseenFailovers = 20
 
 // noteOldPair records the control planes that must not be running while the restored directory serves. It collects
@@ -133,7 +134,8 @@ func journalDamaged(files *backup.Restored) bool {
 	return slices.ContainsFunc(files.Damaged, func(d backup.Damage) bool { return d.Path == JournalFile })
 }
 
-// unusableJournal replaces the hint of a journal error, which refers to a file that a failed restore removes.
+// unusableJournal replaces the hint of a journal error. The original hint refers to the restored journal file, which is
+// deleted when the restore fails.
 func unusableJournal(ctx context.Context, err error) error {
 	if ctx.Err() != nil || entropy.ErrorCode(err) != entropy.CodeConflict {
 		return err
@@ -186,7 +188,8 @@ func partlyRestored(dir string) bool {
 	return err == nil
 }
 
-// restoreAlarms reports a partial restore, and workers whose credentials were lost in a takeover.
+// restoreAlarms returns an alarm if the data directory was restored from a damaged backup. It returns another if
+// unknown workers are being refused after a restore or promotion, which may have lost the record of their joining.
 func (c *Control) restoreAlarms() (all []entropy.Alarm) {
 	if partlyRestored(c.cfg.DataDir) {
 		all = append(all, entropy.Alarm{Kind: alarms.PartlyRestored, Text: "the data directory was restored from a damaged backup",

@@ -8,11 +8,11 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 )
 
-// ArchiveDir in a data directory holds the events that were cut from the journal.
+// ArchiveDir is the subdirectory of a data directory that holds the events pruned from the journal.
 const ArchiveDir = retention.ArchiveDir
 
-// FilesGoneBefore returns the end time of the newest job in a data directory whose files were
-// pruned ahead of the job, or zero if there is none.
+// FilesGoneBefore returns the latest end time among the jobs in dir whose files were pruned, or zero if there are none.
+// Retention rules can remove a job's files while they keep its record.
 func FilesGoneBefore(dir string) (time.Time, error) { return retention.FilesGoneBefore(dir) }
 
 // Prune starts removing expired data in the background; [Control.Pruned] reports the result. A dry run returns what

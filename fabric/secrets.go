@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/vault"
 )
 
-// secretsDir, in the data directory, holds the sealed values of secrets.
+// secretsDir, in the data directory, holds the encrypted values of secrets.
 const secretsDir = "secrets"
 
 func (c *Control) openVault(ctx context.Context, sealer *identity.Sealer) (err error) {

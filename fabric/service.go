@@ -25,7 +25,7 @@ func (s service) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	return s.control.activity.Describe(j), err
 }
 
-// Jobs implements [entropy.Service]. It adds the expected times.
+// Jobs implements [entropy.Service]. It adds time estimates and current activity to each job.
 func (s service) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
 	page, err := s.System.Jobs(ctx, f)
 	for i, j := range page.Jobs {
@@ -34,7 +34,7 @@ func (s service) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	return page, err
 }
 
-// listed adds the expected times and the activity to the n-th job of a list.
+// listed returns j with its time estimates and current activity, for a job list. n is the job's index in that list.
 func (c *Control) listed(ctx context.Context, j *entropy.Job, n int) *entropy.Job {
 	return c.activity.Describe(c.analysis.Listed(ctx, j, n))
 }
@@ -46,7 +46,8 @@ func (s service) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	return x, err
 }
 
-// SetPolicy implements [entropy.Service]. A change of the retention may use the reserved disk space.
+// SetPolicy implements [entropy.Service]. If the retention rules change while the disk is full, it first releases some
+// reserved space, so that the new rules can be recorded.
 func (s service) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Operation) (entropy.Policy, error) {
 	if now, err := s.Policy(ctx); err == nil && !reflect.DeepEqual(now.Retention, p.Retention) {
 		s.control.retention.MakeRoomForPolicy()

@@ -25,8 +25,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
-// sharedSettings returns the settings that a failover must not change. Addresses, paths, sizes and credentials may
-// differ between hosts, so for those only their presence counts. serving is true if this process has bound the ports.
+// sharedSettings returns the settings that must be the same on the primary and the standby, for comparing the two.
+// Addresses, paths, sizes and credentials may differ between hosts, so for those only their presence counts. serving is
+// true if this process has bound the ports.
 func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 	secure, _ := c.servesTLS() // the error is reported at startup
 	c.Executors.Jobs = nil
@@ -68,7 +69,8 @@ func (c ControlConfig) sharedSettings(serving bool) replica.Settings {
 	return replica.NewSettings(values)
 }
 
-// recentSettings returns a function that yields a recent result of sharedSettings, even if that call hangs.
+// recentSettings returns a function that calls sharedSettings at most once a second. If that call hangs, as it can on a
+// network file system, the function returns the previous result.
 func (c ControlConfig) recentSettings(serving func() bool) func() replica.Settings {
 	return replica.Recent(func() replica.Settings { return c.sharedSettings(serving()) })
 }
@@ -76,7 +78,8 @@ func (c ControlConfig) recentSettings(serving func() bool) func() replica.Settin
 // hostReference matches a JSON string that names a secret or a file of this host.
 var hostReference = lazyregexp.New(`"((?:env:|file:/|/)[^"\s=]{1,100})"`)
 
-// maxReferences keeps the settings small enough for one message between the control planes of a pair.
+// maxReferences limits how many matches of hostReference are added to the settings, which must fit in one message
+// between the control planes of a pair.
 const maxReferences = 60
 
 // usableForBackups reports whether this host has the credentials for a bucket, or may write to a directory or create it.
@@ -91,7 +94,8 @@ func usableForBackups(place string) bool {
 	}
 }
 
-// backupLocation returns the identity of the backups in a directory. It is "" for a bucket.
+// backupLocation returns the content of a backup directory's "format" file, so that two hosts can check that they see
+// the same backups. It returns "" for a bucket.
 func backupLocation(place string) string {
 	if place == "" {
 		return ""
@@ -101,8 +105,8 @@ func backupLocation(place string) string {
 
 func isFixed(address string) bool { return address != "" && !strings.HasSuffix(address, ":0") }
 
-// usablePort reports whether an address is this host's, with a fixed port that no other program has.
-// It does not bind that port, because a takeover may need it at any moment.
+// usablePort reports whether this control plane could listen on address: the host is local, and the port is fixed and
+// not used by another program. It does not test by binding the port, because a takeover may need it at any moment.
 func usablePort(address string, serving bool) bool {
 	if serving || !isFixed(address) {
 		return isFixed(address)
@@ -127,6 +131,6 @@ func content(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
-	text, _ := textfile.ReadFile(path, yamlfile.MaxSize) // an unreadable file differs from the other host's
+	text, _ := textfile.ReadFile(path, yamlfile.MaxSize) // on error the text is empty, so the hosts' settings differ
 	return strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
 }

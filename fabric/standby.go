@@ -26,9 +26,9 @@ import (
 // standbyIdleTimeout is how long a standby may receive no data before it reconnects.
 const standbyIdleTimeout = time.Minute
 
-// RunStandby replicates the data directory of the client's control plane into dir, until ctx ends. It calls the
-// function told with each stored commit and a nil error, or with the error that interrupted replication. After
-// [Promote], it returns [ErrPromoted], and the caller should open a control plane on the directory.
+// RunStandby replicates the data directory of the client's control plane into dir, until ctx ends. It calls the "told"
+// callback with each stored commit and a nil error, or with the error that interrupted replication. After [Promote], it
+// returns [ErrPromoted], and the caller should open a control plane on the directory.
 func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) error {
 	return (&standby{client: client, data: ControlConfig{DataDir: dir}.replica(), onProgress: told}).run(ctx)
 }
@@ -76,8 +76,8 @@ func (s *standby) run(ctx context.Context) (err error) {
 	return errors.Join(ErrPromoted, note.Remove(dir, promoteFile), note.Write(dir, promotedFile, pos))
 }
 
-// openStandby locks a directory that is new or an asynchronous standby's. It returns
-// [ErrPromoted] for one that has taken over.
+// openStandby locks dir, which must be new or belong to an asynchronous standby. It returns [ErrPromoted] if that
+// standby has already taken over.
 func openStandby(dir string) (*persistence.Dir, error) {
 	d, err := persistence.OpenDir(dir)
 	if err != nil {
@@ -129,10 +129,11 @@ func (s *standby) keepFollowing(ctx context.Context) error {
 	}
 }
 
-// errStandbyChanged ends a stream, so that the next request tells the control plane of a change.
+// errStandbyChanged ends the replication stream when the result of standby.describe changes. The standby then
+// reconnects, and its new request carries the current values.
 var errStandbyChanged = errors.New("the standby's settings or kept copies have changed")
 
-// describe returns the standby's settings and the old copies that it has set aside.
+// describe returns the standby's settings, and the paths of the copies that it saved before its data was overwritten.
 func (s *standby) describe() standbyCopy {
 	mine := standbyCopy{Kept: s.data.Kept()}
 	if s.settings != nil {
@@ -141,7 +142,8 @@ func (s *standby) describe() standbyCopy {
 	return mine
 }
 
-// receiver returns the receiver for a replication stream. The arguments have and mine must be the values sent in its request.
+// receiver returns the receiver for a replication stream. The arguments "have" and "mine" must be the values sent in
+// its request.
 func (s *standby) receiver(ctx context.Context, have []backup.Stamp, mine standbyCopy, stored chan struct{}) *backup.Receiver {
 	first := true
 	return &backup.Receiver{Dir: s.data.Path, Have: have, Pages: mine.Pages,

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
-// standbyCopy describes an asynchronous standby's copy. It follows the list of files in the
-// request, where earlier releases ignore it.
+// standbyCopy describes the data and settings that an asynchronous standby has. A replication request carries it as a
+// second JSON value after the list of files, so control planes of earlier releases ignore it.
 type standbyCopy struct {
 	Pages    map[string][]byte `json:"pages"`
 	History  failover.History  `json:"history"`
@@ -20,8 +20,8 @@ type standbyCopy struct {
 	Kept     []string          `json:"kept"`
 }
 
-// keepNote is the commit note that tells a standby to keep a copy of its data, because it has history that the control
-// plane lacks.
+// keepNote is sent with a replicated commit if the standby has events that the control plane lacks. It tells the
+// standby to save a copy of its data before overwriting it.
 const keepNote = "keep"
 
 // ship streams the data that a standby lacks, and then each change, until ctx ends.

@@ -17,7 +17,7 @@ const statusTimeout = 2 * time.Second
 // lateAfter is how far a sink may lag behind the journal before an alarm is raised.
 const lateAfter = 2 * time.Minute
 
-// refusedAfter is the lag that raises an alarm for a sink that is returning errors.
+// refusedAfter is a shorter limit than lateAfter, which applies while a sink is returning errors.
 const refusedAfter = 20 * time.Second
 
 // Status implements [entropy.Service].
@@ -43,7 +43,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	c.addFailover(ctx, &st)
 	if b := c.Bus(); b != nil {
 		st.Bus = busStatus(ctx, b)
-		busy := ctx.Err() != nil && b.Health(ctx) == nil // if the bus hangs instead, its relay lags and raises an alarm
+		busy := ctx.Err() != nil && b.Health(ctx) == nil // slow but healthy; a real hang raises the relay's lag alarm
 		if st.Bus.Problem != "" && !(st.Bus.Embedded && (unwritable || busy)) {
 			alarms.Add(&st, alarms.New(alarms.Bus, "", "the bus: %s", st.Bus.Problem))
 		}
@@ -51,7 +51,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	return st, nil
 }
 
-// metricsStatus provides the metrics with a reduced status that is cheaper to compute.
+// metricsStatus is the source of the status for Prometheus metrics. It omits the parts that are expensive to compute.
 type metricsStatus struct{ control *Control }
 
 func (m metricsStatus) Status(ctx context.Context) (entropy.Status, error) {
@@ -70,8 +70,8 @@ func (c *Control) baseStatus(ctx context.Context) (entropy.Status, error) {
 	return st, err
 }
 
-// addStorageStatus adds the disk, the relays and damaged databases to a status. It reports whether
-// the data directory is unwritable; the consequences of that raise no alarms of their own.
+// addStorageStatus adds the state of the disk, the relays and any damaged databases to st. It reports whether the data
+// directory is unwritable. In that case it omits the alarms for mere symptoms, such as lagging relays.
 func (c *Control) addStorageStatus(st *entropy.Status) (unwritable bool) {
 	disk, unwritable := c.retention.DiskAlarms()
 	if unwritable = unwritable || st.ReadOnly; !st.ReadOnly {
@@ -108,8 +108,8 @@ func busStatus(ctx context.Context, of *bus.Bus) *entropy.BusStatus {
 	return st
 }
 
-// journalStats returns the journal's metrics. Batch
-// sizes are not kept as a histogram: their mean is events over commits.
+// journalStats returns the journal's metrics. Batch sizes are not kept as a histogram: divide Events by Commits to get
+// their mean.
 func (c *Control) journalStats() telemetry.JournalStats {
 	st := c.journal.Stats()
 	h := telemetry.Histogram{Count: st.Commit.Count, Sum: st.Commit.Sum, Buckets: make(map[float64]uint64, len(st.Commit.Bounds))}

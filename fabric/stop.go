@@ -2,7 +2,8 @@ package fabric
 
 import "context"
 
-// stopAfter returns a context that ends when ctx has ended and announce has returned, or when it is canceled.
+// stopAfter delays the cancellation of ctx. When ctx ends, it first calls announce and then cancels the returned
+// context. The returned function cancels that context at once.
 func stopAfter(ctx context.Context, announce func(context.Context)) (context.Context, context.CancelCauseFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -15,8 +16,9 @@ func stopAfter(ctx context.Context, announce func(context.Context)) (context.Con
 	}
 }
 
-// announceStop extends the leases before a graceful shutdown. A control plane in a pair also stops when its partner
-// takes over, and must not keep serving then, so its pairHost makes the announcement when the process exits instead.
+// announceStop extends the leases of multi-node jobs before a graceful shutdown, so that they outlast a restart. It
+// does nothing in a pair, where a Control also stops because its partner has taken over, and must then stop serving at
+// once. There, pairHost.announceStop extends the leases when the process exits.
 func (c *Control) announceStop(ctx context.Context) {
 	if c.cfg.pair == nil {
 		c.system.AnnounceStop(ctx)

@@ -16,15 +16,16 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// takeoverFile holds the takeover record that a restore, promotion or repair leaves for the control plane's next
-// start. Those commands append no events, so that the journal stays readable for the release that wrote it.
+// takeoverFile holds a [takeover]. A restore, promotion or repair writes it, and the control plane acts on it at its next
+// start. Those commands append no events themselves, so that the journal stays readable for the release that wrote it.
 const takeoverFile = "takeover.json"
 
-// takeover lists the jobs that must not run twice and may have run in the lost history.
+// takeover lists the jobs that must not run twice, but may already have run. A restore or promotion can lose the newest
+// events, including those that recorded a job's start.
 type takeover struct {
 	Hold []entropy.JobID `json:"hold"`
 	Done bool            `json:"done,omitempty"` // the jobs have been held, and may have been released since
-	// Running has the assignments that had started. They may have ended in the lost history.
+	// Running lists the assignments that the journal shows as active. They may have ended, with the record of that lost.
 	Running []entropy.AssignmentID `json:"running,omitempty"`
 	// Started lists the --no-retry jobs whose assignments are in Running. They never start again, so they need no hold.
 	Started []entropy.JobID `json:"started,omitempty"`
@@ -92,8 +93,8 @@ func (c *Control) takenOver() map[entropy.AssignmentID]bool {
 	return ids
 }
 
-// unstartedNoRetry returns the --no-retry jobs that could still start; an array stands for its
-// members. Running and lost ones never start again anyway.
+// unstartedNoRetry returns the --no-retry jobs that could still start. For array members, it returns the array's ID. It
+// omits running and lost jobs, which never start again anyway.
 func unstartedNoRetry(ctx context.Context, r *journal.Reader) ([]entropy.JobID, error) {
 	ids := make(map[entropy.JobID]bool)
 	filter := entropy.JobFilter{States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Retrying}}
@@ -118,7 +119,7 @@ func unstartedNoRetry(ctx context.Context, r *journal.Reader) ([]entropy.JobID, 
 	return slices.Sorted(maps.Keys(ids)), err
 }
 
-// finishTakeover holds the jobs that a takeover listed. It runs before any worker can claim one.
+// finishTakeover puts the jobs listed in takeoverFile on hold. It runs before any worker can claim one.
 func (c *Control) finishTakeover(ctx context.Context) error {
 	t, err := note.Read[takeover](c.cfg.DataDir, takeoverFile)
 	if err != nil {
@@ -130,7 +131,7 @@ func (c *Control) finishTakeover(ctx context.Context) error {
 	for ids := range slices.Chunk(t.Hold, entropy.MaxBatch) {
 		reply, err := c.system.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbHold, IDs: ids, Operation: entropy.Operation{Reason: holdReason}})
 		for _, item := range reply.Items {
-			// A job may have ended, and been pruned, under an earlier release.
+			// Ignore jobs that have ended or were pruned: an earlier release may have run them without holding them.
 			if code := entropy.ErrorCode(item.Err()); err == nil && code != entropy.CodeConflict && code != entropy.CodeNotFound {
 				err = item.Err()
 			}

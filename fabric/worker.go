@@ -23,7 +23,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
-// WorkerConfig configures a [Worker]. DataDir is always required, and TokenFile is required unless Control is set.
+// WorkerConfig configures a [Worker]. DataDir is always required. Until the worker has joined, it also needs TokenFile,
+// unless Control or TrustLAN is set.
 type WorkerConfig struct {
 	DataDir string // holds the worker's key, spool and job files; must not be shared
 	// Server is the control plane's URL. "" means the last known address. If the worker has never registered,
@@ -36,9 +37,9 @@ type WorkerConfig struct {
 	// ShowCode is called with each pairing code, which an operator must enter at the control plane. If it is nil,
 	// the code is logged.
 	ShowCode func(PairingCode)
-	// RootCAs verifies the control plane's certificate if neither the token nor the worker's saved state pins a CA;
-	// nil means the system's roots. If the pool holds no CA of the cluster, it is taken to be a reverse proxy's, and
-	// replaces the pin.
+	// RootCAs verifies the control plane's certificate if neither the token nor the worker's saved state pins a CA; nil
+	// means the system's roots. A pool that contains none of the cluster's own CAs is assumed to be for a reverse
+	// proxy, and is used even if a CA is pinned.
 	RootCAs *x509.CertPool
 	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
 	Proxy func(*http.Request) (*url.URL, error)
@@ -77,7 +78,8 @@ type WorkerConfig struct {
 	// Limits enforces each job's requested memory and CPUs, and the maximums for all jobs; see
 	// docs/security/resource-limits.md. The zero value enforces no limits.
 	Limits worker.Limits
-	// Power lists the power supplies whose failure evacuates the worker; see docs/operations/power.md.
+	// Power lists the power supplies to watch. If one fails, the worker saves its jobs and hands them back; see
+	// docs/operations/power.md.
 	Power worker.Power
 
 	// SupervisorCommand starts the supervisor, which owns the jobs' processes; nil means this program with the
@@ -103,7 +105,7 @@ type Worker struct {
 	control *Control              // the control plane in this process, or nil
 	find    func(context.Context) // searches for a control plane that has moved; may be nil
 	follow  func(context.Context) // fetches the cluster's keys when they change; may be nil
-	witness func(context.Context) // acts as the witness of a pair if appointed; may be nil
+	witness func(context.Context) // acts as the tiebreaker between two control planes, if appointed; may be nil
 	server  func() string         // returns the control plane's URLs, separated by commas
 }
 

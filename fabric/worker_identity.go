@@ -9,10 +9,10 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
-// DefaultWorkerName returns the default name of a worker: the name in the key in its data directory or, if it has
-// no key yet, the host name.
+// DefaultWorkerName returns the name that is recorded in the worker's key file in dataDir. If there is no key yet, it
+// returns the host name.
 func DefaultWorkerName(dataDir string) (entropy.WorkerID, error) {
-	// OpenWorker reports a key that is unreadable or damaged.
+	// Ignore an unreadable or damaged key here; OpenWorker reports it.
 	if secret, err := identity.ReadSecretFile(filepath.Join(dataDir, identity.WorkerKeyFile)); err == nil {
 		if key, err := identity.Parse(secret); err == nil && key.Role == entropy.RoleWorker {
 			return entropy.WorkerID(key.ID), nil

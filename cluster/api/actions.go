@@ -24,8 +24,8 @@ func (s *Server) explainAction(w *response, r *http.Request) error {
 	return w.result(s.conf.Service.ExplainAction(r.Context(), id))
 }
 
-// requestAction passes an envelope on unchanged, so unknown fields are preserved. With the wait parameter, it
-// responds when the action ends or the wait times out.
+// requestAction passes the request's JSON to the service unchanged, so unknown fields are preserved. With the wait
+// parameter, it responds when the action ends or the wait times out.
 func (s *Server) requestAction(w *response, r *http.Request) error {
 	var envelope json.RawMessage
 	q := newQuery(r)

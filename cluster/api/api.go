@@ -93,7 +93,8 @@ type Config struct {
 	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
 	// Disk measures and frees the disk space of tenants; nil means 404.
 	Disk entropy.DiskService
-	// Transfers resumes uploads, and lists the results that a job takes as inputs. If it is nil, its routes return 404.
+	// Transfers resumes uploads, and lists the results of other jobs that a job takes as inputs. If it is nil, its
+	// routes return 404.
 	Transfers Transfers
 	// Waiting explains why jobs have not started yet; nil means 404.
 	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
@@ -111,7 +112,7 @@ type Config struct {
 	Standby Standby
 	// StandbyReport is called when an asynchronous standby reports that it is alive; nil disables such reports.
 	StandbyReport func(entropy.StandbyReport)
-	// Pair is this control plane's half of a synchronous pair; nil means that it cannot have a partner.
+	// Pair manages synchronous replication to a second control plane; nil disables it.
 	Pair Pair
 	// Pruner applies the retention policy. It is optional.
 	Pruner Pruner

@@ -139,7 +139,7 @@ func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f f
 }
 
 // archiveMember adds one array member's result files to the archive. It writes the names of files that are no longer
-// stored to the missing builder.
+// stored to the "missing" argument.
 func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, index int, missing *strings.Builder) error {
 	for _, a := range j.Artifacts {
 		name := fmt.Sprintf("%d/%s", index, a.Name)

@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// offerCheckpoint checks whether a checkpoint would be accepted, or records that it was not saved.
+// offerCheckpoint tells a worker whether a checkpoint would be accepted. A worker also uses it to report that a
+// checkpoint could not be saved.
 func (s *Server) offerCheckpoint(w *response, r *http.Request) error {
 	var body entropy.CheckpointOffer
 	if err := readWorker(w, r, smallBody, &body); err != nil {
@@ -21,7 +22,7 @@ func (s *Server) offerCheckpoint(w *response, r *http.Request) error {
 	return nil
 }
 
-// commitCheckpoint makes a checkpoint the newest of its job.
+// commitCheckpoint records an uploaded checkpoint as its job's latest.
 func (s *Server) commitCheckpoint(w *response, r *http.Request) error {
 	var body entropy.CheckpointCommit
 	if err := readWorker(w, r, smallBody, &body); err != nil {

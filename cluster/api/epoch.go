@@ -51,7 +51,7 @@ func (s *Server) checkEpoch(r *http.Request, p entropy.Principal) error {
 	return s.yieldTo(theirs)
 }
 
-// fence stops this control plane when a promoted copy proves that it has taken over.
+// fence stops this control plane when a promoted standby proves that it has taken over.
 func (s *Server) fence(w *response, r *http.Request) error {
 	var f entropy.Fence
 	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &f)); err != nil {
@@ -68,7 +68,8 @@ func (s *Server) fence(w *response, r *http.Request) error {
 	return nil
 }
 
-// covers reports whether pos is in this journal, or belongs to an older generation that this journal replaced.
+// covers reports whether pos is in this journal, or predates the journal's last restore or promotion. Either way, pos
+// is no sign that another control plane has taken over.
 func (s *Server) covers(pos entropy.Position) bool {
 	return s.conf.Journal.Contains(pos) || entropy.Generation(pos.Epoch) < entropy.Generation(s.conf.Journal.Position().Epoch)
 }

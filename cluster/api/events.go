@@ -77,10 +77,10 @@ func eventFilter(r *http.Request) (entropy.EventFilter, error) {
 	return f, err
 }
 
-// streamEvents sends events until the client disconnects. Each event's id is its position, so the client can
-// resume with Last-Event-ID. A batch is read only after the previous one is sent, so a slow client holds one
-// batch in memory. A client that reads nothing for the idle timeout is disconnected. If last is not nil, the
-// stream ends after an event for whose type it returns true.
+// streamEvents sends events until the client disconnects. Each event's id is its position, so the client can resume
+// with Last-Event-ID. A batch is read only after the previous one is sent, so a slow client holds one batch in memory.
+// A client that reads nothing for the idle timeout is disconnected. The optional "last" function is called with each
+// event's type, and ends the stream after the current batch by returning true.
 func (s *Server) streamEvents(w *response, r *http.Request, f entropy.EventFilter, last func(typ string) bool) error {
 	f.Limit, f.Wait = streamEvents, 0
 	piece := getBuffer()

@@ -47,7 +47,8 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 	return context.WithValue(entropy.WithPrincipal(ctx, p), callingJobKey{}, j), j.CheckAttempt(entropy.AssignmentID(p.Token))
 }
 
-// inReach returns a not-found error if job id is outside the scope that the calling job may access.
+// inReach checks a request that a job makes with its own token. It returns a not-found error unless the job with the
+// given ID is related to the caller in a way that the "may" argument allows.
 func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error {
 	caller := callingJob(ctx)
 	if id == caller.ID && may&itself != 0 {
@@ -75,7 +76,7 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error
 	return entropy.Errorf(entropy.CodeNotFound, "job %.64s %s job %s, whose token makes this request", id, what, caller.ID)
 }
 
-// ownTree expands shortened IDs in a filter, and confines a job token's filter to the descendants of the calling job.
+// ownTree expands short IDs in f.Parent and f.Ancestor. If the caller is a job, it also restricts f to that job's descendants.
 func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 	ids := []entropy.JobID{f.Parent, f.Ancestor}
 	if err := s.expandJobIDs(ctx, ids); err != nil {
@@ -132,8 +133,8 @@ func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
 	return s.ownTree(ctx, &r.Filter)
 }
 
-// withSpawner adds to the request's context the attempt that the request gives as the parent of new jobs. The service
-// verifies that attempt.
+// withSpawner reads the [entropy.HeaderParent] header, which names the job and attempt that are submitting child jobs,
+// and adds them to the request's context. The service verifies them.
 func withSpawner(r *http.Request) *http.Request {
 	job, assignment, ok := strings.Cut(r.Header.Get(entropy.HeaderParent), "/")
 	if !ok || entropy.ValidateID("job", job) != nil {

@@ -9,12 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// Overview summarizes the whole cluster. It reports only problems of the tenant of the caller in the context. It
-// is safe for concurrent use.
+// Overview summarizes the whole cluster. It takes the caller from the context, and hides other tenants' problems from a
+// caller who is confined to a tenant. It is safe for concurrent use.
 type Overview interface {
 	// Attention returns the problems that need human attention, based on the status that the caller may see.
 	Attention(ctx context.Context, status *entropy.Status) entropy.Attention
-	// Dismiss hides a concern until it happens again.
+	// Dismiss hides a problem from Attention until it happens again.
 	Dismiss(ctx context.Context, d entropy.Dismissal) error
 	// Jobs lists jobs in the given order. If collapse is set, it lists each array instead of its members.
 	Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error)

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Pair is a control plane's half of a synchronous pair.
+// Pair manages synchronous replication between this control plane and its standby.
 type Pair interface {
 	// Barrier blocks until the standby has replicated everything that was written before the call.
 	Barrier(ctx context.Context) error
@@ -18,7 +18,8 @@ type Pair interface {
 	Blocked() error
 	// Invite accepts a new standby into the pair.
 	Invite(entropy.StandbyJoin) (entropy.StandbyInvitation, error)
-	// WitnessOrder returns the witness instructions for a worker, or nil if it is not the witness.
+	// WitnessOrder returns the instructions for the pair's witness, the worker that decides which control plane
+	// continues if the two lose contact. It returns nil for any other worker.
 	WitnessOrder(worker string) *entropy.WitnessOrder
 }
 
@@ -30,7 +31,8 @@ func addressesOf(p Pair) string {
 	return ""
 }
 
-// barrierTimeout is how long a response waits for the standby. It is longer than the wait for a witness.
+// barrierTimeout is how long a response waits for the standby. If the standby is down, this leaves time for the witness
+// (the pair's tiebreaker worker) to let this control plane continue alone.
 const barrierTimeout = 5 * time.Second
 
 // waitsForStandby reports whether a route's responses wait for the standby. Health checks and metrics do not.

@@ -110,8 +110,8 @@ func (s *Server) readEvents(ctx context.Context, f entropy.EventFilter) (entropy
 	return page, nil
 }
 
-// firstVisibleVersion returns the first version of an entity that the caller may see. For a schedule, that is the version at
-// its creation, because an earlier schedule may have had the same name.
+// firstVisibleVersion returns the first version of an entity that the caller may see. For a schedule, that is the
+// version at its creation. Older versions belong to a deleted schedule with the same name.
 func (s *Server) firstVisibleVersion(ctx context.Context, entity string) uint64 {
 	if s.ownEntity(ctx, entity) != nil {
 		return math.MaxUint64

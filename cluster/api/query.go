@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// query parses URL parameters. It collects all problems, including unknown and repeated parameters, and reports
-// them together from err.
+// query parses URL parameters. It collects all problems, including unknown and repeated parameters, and reports them
+// together from its err method.
 type query struct {
 	values url.Values
 	used   []string

@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// searchWindow is how long a host's search for the control plane is remembered (see reachReports). If a worker's
-	// first heartbeats come from that host within this time, the worker is assumed to have made the search.
+	// searchWindow is how long a GET /healthz from a host is remembered. If a worker's first heartbeats come from that host
+	// within this time, the worker is assumed to have sent it while searching for the active control plane; see reachReports.
 	searchWindow = time.Minute
 	// maxSearches bounds the hosts whose searches are remembered.
 	maxSearches = 1 << 14
-	// promptBeat selects which heartbeat of an older worker is rejected, to make the worker search for the control
-	// plane. The first heartbeat is accepted, so that the worker renews its leases.
+	// promptBeat is the number of the one heartbeat that is deliberately rejected for a worker of an earlier release.
+	// The worker's reaction shows whether it knows a second address; see reachReports. The first heartbeat is accepted,
+	// so that the worker renews its leases.
 	promptBeat = 2
 )
 
 var errSearchPrompt = entropy.Errorf(entropy.CodeUnavailable, "one heartbeat is refused, to check whether this older worker knows the standby's address")
 
-// reachReports records whether each worker could follow a failover. The zero value is ready to use.
+// reachReports records whether each worker could reach the standby after a failover. The zero value is ready to use.
 //
-// Workers of earlier releases do not report this, so it is inferred. After a failed call, a worker with several
-// server addresses searches for the active control plane with GET /healthz. A worker with one address never does.
+// Workers of earlier releases do not report this, so it is inferred. After a failed call, a worker with several server
+// addresses searches for the active control plane with GET /healthz. A worker with one address never does.
 type reachReports struct {
 	mu       sync.Mutex
 	workers  map[entropy.WorkerID]reachReport
@@ -58,8 +59,8 @@ func (all *reachReports) noteSearch(r *http.Request) {
 	}
 }
 
-// noteHeartbeat records whether the calling worker could follow a failover. It returns an error if the heartbeat must
-// be refused.
+// noteHeartbeat records whether the calling worker could reach the standby after a failover. It returns an error if the
+// heartbeat must be refused to find that out; see promptBeat.
 func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) error {
 	id := entropy.WorkerID(entropy.PrincipalFrom(r.Context()).Name)
 	all.mu.Lock()
@@ -82,8 +83,8 @@ func (all *reachReports) noteHeartbeat(r *http.Request, incarnation uint64) erro
 	return nil
 }
 
-// FailoverObstacle explains why a live worker might not follow a failover of the pair, and how to fix that. It
-// returns "" if there is no known obstacle.
+// FailoverObstacle explains why a live worker might not reconnect after a failover to the standby, and how to fix that.
+// It returns "" if there is no known obstacle.
 func (s *Server) FailoverObstacle(w *entropy.WorkerInfo) string {
 	s.reach.mu.Lock()
 	report, heard := s.reach.workers[w.ID]

@@ -60,8 +60,9 @@ func (a access) admits(p entropy.Principal) bool {
 	return a&(kind|byAnybody) != 0
 }
 
-// scope defines what confined callers may access through a route. Users are confined to their tenant, and job
-// tokens to their job tree. 0 means that the path names no tenant's resource, and that job tokens are rejected.
+// scope limits what users and job tokens may access through a route. A user is confined to their tenant, and a job
+// token to its tree of parent and child jobs. The zero value means that the path names nothing that belongs to a
+// tenant, and that job tokens are rejected.
 type scope uint8
 
 const (

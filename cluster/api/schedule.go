@@ -83,8 +83,8 @@ func scheduleName(r *http.Request) (string, error) {
 	return name, entropy.ValidateScheduleName(name)
 }
 
-// scheduleEntity resolves a schedule entity, as the caller names it, to the entity that its events are recorded
-// under. It returns other entities, and those of deleted schedules, unchanged.
+// scheduleEntity converts "schedule:NAME", with the name that the caller uses, to the entity ID under which that
+// schedule's events are recorded. It returns entity unchanged if it is not a schedule or the schedule was deleted.
 func (s *Server) scheduleEntity(ctx context.Context, entity string) (string, error) {
 	kind, name := entropy.SplitEntity(entity)
 	if kind != entropy.KindSchedule || entropy.ValidateScheduleName(name) != nil {

@@ -54,8 +54,8 @@ func (s *Server) removeSecret(w *response, r *http.Request) error {
 	return w.result(secrets.Remove(r.Context(), r.PathValue("name"), tenant))
 }
 
-// jobSecrets gives a worker the secrets of a job that it is about to start. For an actor, the reply also includes
-// the pair's addresses, because workers of earlier releases ignore [entropy.HeaderPlanes].
+// jobSecrets gives a worker the secrets of a job that it is about to start. For an actor job, the reply also includes
+// the addresses of both control planes of a pair, because workers of earlier releases ignore [entropy.HeaderPlanes].
 func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	var body entropy.Held
 	secrets, err := s.secrets()
@@ -69,7 +69,7 @@ func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	return w.result(reply, err)
 }
 
-// ownSecret reports whether a secret's entity belongs to the user's tenant.
+// ownSecret reports whether the secret with this entity ID belongs to the user's tenant.
 func ownSecret(who entropy.Principal, entity string) bool {
 	_, id := entropy.SplitEntity(entity)
 	return strings.HasPrefix(id, who.Tenant+"/")

@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// The control plane applies the same admission rules. They are repeated here because Config.Service may be another
-// implementation.
+// submitter returns the checker that limits what the caller may submit. The control plane's service makes the same
+// checks. They are repeated here because Config.Service may be another implementation.
 
 func (s *Server) submitter(ctx context.Context) rights.Submitter {
 	return rights.Submitter{Who: entropy.PrincipalFrom(ctx), Actor: callingJob(ctx), Find: s.conf.Service.Job}

@@ -24,8 +24,8 @@ type Tokens interface {
 	Change(ctx context.Context, id string, c entropy.TokenChange) (entropy.TokenInfo, error)
 	// RevokeWorker revokes a worker's key and cancels its open requests.
 	RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
-	// BindWorker binds a worker's key to a public key. From then on, the worker's requests must be signed with the
-	// matching private key.
+	// BindWorker associates a public signing key with a worker's credential. From then on, the worker's requests must
+	// be signed with the matching private key.
 	BindWorker(ctx context.Context, id entropy.WorkerID, public [ed25519.PublicKeySize]byte) error
 	// Join enrolls a worker. It counts the use of the token and records the worker's key in one transaction.
 	// Repeating it with the same key returns the same result; a different key fails with CodeConflict.
@@ -44,7 +44,7 @@ type Joining struct {
 	Worker   entropy.WorkerID
 	KeyHash  string
 	Hostname string // reported by the worker; for display only
-	// Keyring and Authority are reported by the worker; see [entropy.JoinRequest].
+	// Keyring and Authority are the versions of the cluster's keys and CA that the worker reports; see [entropy.JoinRequest].
 	Keyring, Authority uint64
 	CSR                string // optional certificate signing request
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Transfers resumes uploads, and lists the results that a job takes as inputs.
+// Transfers resumes uploads, and lists the results of other jobs that a job takes as inputs.
 type Transfers interface {
 	entropy.BlobResumer
 	entropy.ResultWorkerService

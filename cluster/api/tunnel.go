@@ -76,8 +76,8 @@ func (s *Server) answerTunnel(w *response, r *http.Request) error {
 	return s.connect(w, r, conn)
 }
 
-// connect hijacks the request's connection and relays data between it and other, until either side closes, the
-// server stops or the credential is revoked.
+// connect hijacks the request's connection and relays data between it and the "other" connection, until either side
+// closes, the server stops or the credential is revoked.
 func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser) error {
 	defer other.Close()
 	w.awaitStandby()

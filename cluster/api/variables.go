@@ -82,7 +82,7 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 		switch kind, id := entropy.SplitEntity(e.EntityID); kind {
 		case entropy.KindJob, entropy.KindArray:
 			j, err := s.conf.Service.Job(ctx, entropy.JobID(id))
-			return err == nil && !e.TS.Before(j.CreatedAt) && rights.SetVariables(ctx, s.conf.Service, who, j) // older events are a pruned job's with this ID
+			return err == nil && !e.TS.Before(j.CreatedAt) && rights.SetVariables(ctx, s.conf.Service, who, j) // older events: a pruned job had this ID
 		case entropy.KindSchedule:
 			x, err := s.scheduleOf(ctx, id)
 			return err == nil && rights.Is(who, x.Author().Principal, x.Author().At) && e.Version >= x.Author().Version
@@ -94,8 +94,8 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 	}}
 }
 
-// readLedger returns a page of the ledger, redacted for the caller. It reads further to replace withheld events,
-// so only the last page is short.
+// readLedger returns a page of the ledger, redacted for the caller. If some events are hidden from the caller, it reads
+// more to fill the page, so only the last page is short.
 func (s *Server) readLedger(ctx context.Context, in entropy.IngestService, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
 	reader := s.reader(ctx)
 	page, err := in.Ledger(ctx, f)

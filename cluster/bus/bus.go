@@ -257,8 +257,8 @@ func (b *Bus) signalReopen() {
 	b.turn = make(chan struct{})
 }
 
-// reportMissing reports a missing stream or consumer, without blocking. watch recreates it and then signals consumers to
-// reopen.
+// reportMissing reports a missing stream or consumer, without blocking. [Bus.watch] recreates it and then signals
+// consumers to reopen.
 func (b *Bus) reportMissing() { retry.Wake(b.missing) }
 
 // reopenSignal returns a channel that is closed the next time that server handles must be reopened.
@@ -342,8 +342,8 @@ func (b *Bus) restartEmbedded(why error) {
 
 // repair creates missing streams and consumers, and records the outcome for Problem.
 func (b *Bus) repair(ctx context.Context) {
-	// Without a deadline here, each request times out after requestTimeout. A cluster that
-	// is electing a leader may drop a request, and only a new one gets an answer.
+	// Set no overall deadline, so that the client applies requestTimeout to each request. Waiting longer would not
+	// help: a cluster that is electing a leader may drop a request, and answers only a new one.
 	b.setProblem(b.prepare(ctx))
 }
 
@@ -432,8 +432,8 @@ func busError(what string, err error) error {
 	return e.WithHint("%s", hint)
 }
 
-// fullCodes are the JetStream error codes for lack of space: resources exceeded, store failed, storage resources
-// exceeded, insufficient storage and maximum bytes.
+// fullCodes are the JetStream error codes that are treated as a lack of space. In order, they mean: account limits
+// exceeded, insufficient resources, insufficient memory, insufficient storage, store failed and purge failed.
 var fullCodes = map[jetstream.ErrorCode]bool{10002: true, 10023: true, 10028: true, 10047: true, 10077: true, 10110: true}
 
 // exists reports whether there is a directory at path.

@@ -28,7 +28,8 @@ type Config struct {
 	ConsumersFile string
 	// Barrier blocks until the standby has replicated ConsumersFile. Nil means that there is no standby.
 	Barrier func(context.Context) error
-	// Journal is the journal's position at startup. A new stream counts as refilled when it reaches this position.
+	// Journal is the journal's position at startup. Journal events are republished to a recreated stream, which counts
+	// as complete once it reaches this position.
 	Journal entropy.Position
 	// Listen is the embedded server's HOST:PORT; port 0 picks a free port. If it is empty, only this process can
 	// connect.
@@ -63,8 +64,8 @@ type Config struct {
 	// MaxStore limits the total size of all streams, in bytes; each stream gets a share. 0 means 8 GiB, or less if an
 	// external server lacks the space.
 	MaxStore int64
-	// Sources lists the subject tokens under which external sources may publish multi-token subjects. For example,
-	// "plc" allows events.normalized.plc.>.
+	// Sources lists the prefixes below events.normalized under which external systems may publish subjects of any
+	// depth. For example, "plc" allows events.normalized.plc.>.
 	Sources []string
 	// DeadLetter is called for each message that a consumer gives up on, before the message is removed. If it fails,
 	// the message is redelivered. The default publishes the message on actions.dlq.

@@ -124,15 +124,15 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) {
 			b.reportMissing()
 		}
-		// A reopen signal cuts the backoff short, but leastPause still applies: in a cluster, a new stream may
-		// not be visible everywhere at once.
+		// A reconnect or a recreated stream cuts the backoff short. Still wait for leastPause, because in a cluster a
+		// new stream may not be visible everywhere at once.
 		if retry.Sleep(ctx, leastPause) != nil || retry.SleepOrWake(ctx, backoff.Next(), turn) != nil {
 			return nil
 		}
 	}
 }
 
-// run consumes messages until the turn channel is closed, an error occurs or ctx is done.
+// run consumes messages until an error occurs, ctx is done, or the "turn" channel from [Bus.reopenSignal] is closed.
 func (c *consumer) run(ctx context.Context, turn <-chan struct{}) error {
 	asking, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -183,7 +183,8 @@ type delivery struct {
 	msg jetstream.Msg
 }
 
-// lanes are the goroutines that call the handler.
+// lanes is a pool of goroutines that call the handler. Each has its own queue, and messages with the same key go to the
+// same queue, which keeps them in order.
 type lanes struct {
 	c     *consumer
 	queue []chan *delivery

@@ -16,7 +16,7 @@ import (
 // abuse, a reader's requests to create consumers pass through this file, which confines the delivery subject to
 // the reader's own account.
 
-// The limits of readers' consumers.
+// Limits on the JetStream consumers that read-only clients (readers) create.
 const (
 	maxConsumers         = 1000 // per stream
 	maxConcurrentCreates = 16
@@ -32,8 +32,8 @@ func inboxes(name string) map[string]string {
 	return map[string]string{deliverAnyBox: "_INBOX", deliverOwnBox: Inbox(name)}
 }
 
-// delivered maps an inbox in a reader's account to the subject that feeds it from the control plane's account. It
-// returns false if subject is not an inbox.
+// delivered translates an inbox subject of the named reader into the control plane's NATS account. Messages published
+// on the returned subject arrive in that inbox. It returns false if subject is not an inbox.
 func delivered(name, subject string) (string, bool) {
 	for token, box := range inboxes(name) {
 		if rest, ok := strings.CutPrefix(subject, box+"."); ok && rest != "" {
@@ -69,7 +69,7 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 		}
 	}
 	if here == "" && (c.MaxRequestExpires == 0 || c.MaxRequestExpires > maxPullWait) {
-		c.MaxRequestExpires = maxPullWait // a longer pull would outlive its reply mapping; see responseThresholds
+		c.MaxRequestExpires = maxPullWait // replies to a longer pull would no longer be routed; see responseThresholds
 	}
 	if c.Durable != "" {
 		c.Name = cmp.Or(c.Name, c.Durable) // older clients omit Name

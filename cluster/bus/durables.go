@@ -65,7 +65,8 @@ func (b *Bus) admitClients(ctx context.Context) {
 	b.embedded.auth.preparing.Load().end()
 }
 
-// throughKeeper redirects a reader's consumer INFO and DELETE requests to subjectKept. Other paths are unchanged.
+// throughKeeper redirects a reader's consumer INFO and DELETE requests to subjectKept, so that the [durable.Keeper]
+// handles them. It returns other subject mappings unchanged.
 func throughKeeper(reader string, p path) path {
 	if rest, ok := strings.CutPrefix(p.there, apiConsumer); ok && p.manner == ask {
 		p.there = subjectKept + "." + reader + "." + rest

@@ -32,9 +32,9 @@ func (b *Bus) PublishFindings(ctx context.Context, events []entropy.Event) error
 	return b.PublishBatch(ctx, messages)
 }
 
-// RelayFindings runs relay, which calls [Bus.PublishFindings], until ctx ends. It restarts relay
-// after an error, and whenever the stream may have been lost. If refilled is not nil, the stream
-// is new: relay must begin with the oldest finding, and call refilled when it has caught up.
+// RelayFindings runs the relay function until ctx ends. That function should call [Bus.PublishFindings]. It is
+// restarted after an error, and whenever the stream may have been lost. If its "refilled" argument is not nil, the
+// stream is new: relay must then begin with the oldest finding, and call refilled when it has caught up.
 func (b *Bus) RelayFindings(ctx context.Context, relay func(ctx context.Context, refilled func()) error) {
 	for pause := time.Duration(0); b.AwaitStart(ctx) && retry.Sleep(ctx, pause) == nil; pause = recheckInterval {
 		turn := b.reopenSignal()

@@ -38,8 +38,8 @@ func sizeAtLeast(dir string, bytes int64) bool {
 	return bytes <= 0
 }
 
-// postpone reserves the server's address until the server starts, so that an address conflict fails immediately.
-// The address is unreserved while the server reads its store, which it does before listening.
+// postpone defers the server's start, and listens on its address meanwhile, so that an address conflict is reported at
+// once. The address is released when the start begins, and stays free until the server has read its store.
 func (e *embedded) postpone(ctx context.Context) error {
 	if e.cfg.Listen != "" {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", e.cfg.Listen)
@@ -55,7 +55,7 @@ func (e *embedded) postpone(ctx context.Context) error {
 // starting reports whether the first start of an embedded server is postponed or under way.
 func (b *Bus) starting() bool { return b.embedded != nil && b.embedded.starting.Load() }
 
-// startLate starts the postponed server and waits for the connection. If that fails, watch tries again.
+// startLate starts the postponed server and waits for the connection. If that fails, [Bus.watch] tries again.
 func (b *Bus) startLate(ctx context.Context) {
 	defer close(b.started)
 	select {

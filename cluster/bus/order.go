@@ -15,8 +15,9 @@ const ownSuffix = "@fabric"
 // orders. Use it in place of the command name, as in [Bus.EnsureCommand] and [CommandConsumer].
 func OwnQueue(command string) string { return command + ownSuffix }
 
-// PublishOrder ensures that the order identified by m.ID is in its queue once. An order that is still queued is not
-// duplicated. One that was consumed but never reported on is stored again, under a derived ID.
+// PublishOrder queues an order (the message that tells an executor to run an action), unless the order with m.ID is
+// still queued. If it was consumed but never reported on, it is stored again. That copy gets a derived ID, because
+// JetStream would drop the same ID as a duplicate.
 func (b *Bus) PublishOrder(ctx context.Context, m Message) error {
 	if err := b.checkSpace(); err != nil {
 		return err

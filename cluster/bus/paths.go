@@ -12,7 +12,7 @@ import (
 // account. This lets it use any inbox and keeps its replies private. The imported subject includes the user's
 // name, so the control plane knows who sent a message.
 
-// manner is the messaging pattern of a path.
+// manner is the messaging pattern of a subject that one NATS account imports from another.
 type manner int
 
 const (
@@ -22,8 +22,8 @@ const (
 	pull                // a request with any number of replies, possibly after long waits
 )
 
-// responseThresholds is how long the server keeps an idle reply mapping for requests with multiple replies. Each mapping uses
-// memory.
+// responseThresholds is how long the server keeps routing replies back to a user's account after a request with
+// multiple replies has gone idle. The time is limited because each such route uses memory.
 var responseThresholds = map[manner]time.Duration{fetch: 10 * time.Second, pull: maxPullWait + time.Minute}
 
 // path maps a subject in a user's account to one in the control plane's account.
@@ -105,7 +105,7 @@ func (a *authenticator) account(c Credential) (*server.Account, error) {
 	return own, nil
 }
 
-// addPath adds the export and import that implement a path.
+// addPath exports p.there from the control plane's account, and imports it into the user's account as p.here.
 func addPath(own, control *server.Account, p path) error {
 	if p.manner == hear {
 		return errors.Join(control.AddStreamExport(p.there, nil), own.AddMappedStreamImport(control, p.there, p.here))

@@ -57,8 +57,8 @@ type Subjects struct{ Allow, Deny []string }
 
 // Permissions returns the subjects that a credential may publish and subscribe to. It is the only definition of these
 // permissions, and an external server's configuration should match it. A credential with an invalid name or role gets
-// none. Pass [Config.Sources] as sources. A source may publish multi-token subjects only under those tokens, because no
-// stream would store any others.
+// none. Pass [Config.Sources] as sources. A client with [RoleSource] may publish more than one level below
+// events.normalized only under those prefixes, because no stream would store other such subjects.
 func Permissions(c Credential, sources ...string) (publish, subscribe Subjects) {
 	if !tokenPattern().MatchString(c.Name) {
 		return publish, subscribe
@@ -77,7 +77,7 @@ func Permissions(c Credential, sources ...string) (publish, subscribe Subjects) 
 			}
 		}
 	case RoleSource:
-		// Debezium Server cannot change its inbox. Only sources listen here, for acknowledgments.
+		// Debezium Server can use only the default inbox. Only sources share it, and only for acknowledgments.
 		subscribe.Allow = append(subscribe.Allow, "_INBOX.>")
 		publish.Allow = sourceSubjects(sources)
 		publish.Deny = []string{SubjectNormalized + "." + ownToken, subjectEvents + ".>"}

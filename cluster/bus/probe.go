@@ -20,8 +20,8 @@ const (
 	reportWait = 15 * time.Second
 )
 
-// probeRoom reduces the streams' size until the cluster has room for the missing ones. It reports whether the cluster
-// confirmed that they fit.
+// probeRoom tests with a temporary stream whether the cluster has room for all missing streams, and reduces the limits
+// until it does. It reports whether the cluster confirmed that they fit.
 func (b *Bus) probeRoom(ctx context.Context) (fits bool, err error) {
 	if b.nc.ConnectedClusterName() == "" {
 		return false, nil

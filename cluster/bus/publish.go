@@ -126,9 +126,9 @@ func (b *Bus) batches(subject string) bool {
 	return false
 }
 
-// publishEach pipelines individual publishes. If the "after" argument is not nil, each message carries the stream's
-// expected last sequence, and only the first and last request an acknowledgment: the server accepts the last only if it
-// has all the others. A rejected message comes first in the next call, which then reports the reason.
+// publishEach pipelines individual publishes. If the "after" argument is not nil, each message carries the stream's expected
+// last sequence, and only the first and last request an acknowledgment: the server accepts the last only if it has all the
+// others. If a message in between is rejected, the caller's retry starts with that message, and so learns the reason.
 func (b *Bus) publishEach(ctx context.Context, messages []Message, after *uint64) error {
 	var futures []jetstream.PubAckFuture
 	for i := 0; i < len(messages); i++ {

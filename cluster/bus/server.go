@@ -164,7 +164,7 @@ func (e *embedded) health() error {
 // probeSize is the number of bytes that must be writable before a server that ran out of space is restarted.
 const probeSize = 1 << 20
 
-// writable reports whether the directory can be written.
+// writable returns an error unless probeSize bytes can be written to the server's directory.
 func (e *embedded) writable() error {
 	if err := os.MkdirAll(e.cfg.Dir, 0o700); err != nil {
 		return err

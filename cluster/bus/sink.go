@@ -28,7 +28,7 @@ type Sink struct {
 
 	mu        sync.Mutex
 	heads     map[string]*head // by stream name; nil if they must be reloaded from the server
-	rebuilt   uint64           // a refill is complete once this journal seq is published
+	rebuilt   uint64           // recreated streams are complete once this journal seq is published
 	published uint64
 	redacted  entropy.Event // scratch space for Sink.message
 	batch     []Message     // reusable buffer for the EVENTS stream
@@ -38,7 +38,7 @@ type Sink struct {
 	updates   map[string]progressUpdate // pending progress updates by action; non-nil while a flush is due
 }
 
-// head describes the end of a stream.
+// head records how far a stream has been written.
 type head struct {
 	last uint64 // last stream sequence
 	pos  entropy.Position
@@ -61,8 +61,8 @@ func NewSink(b *Bus, h History) *Sink { return &Sink{bus: b, history: h} }
 // the others.
 var factStreams = []string{StreamProgress, StreamResult, StreamDeadLetters, StreamEvents}
 
-// Last returns the position of the last published event. It returns the zero position if there is none, or if a
-// stream was recreated and needs a refill. It fails with CodeUnknown if the published events have expired.
+// Last returns the position of the last published event. It returns the zero position if there is none, or if a stream
+// was recreated and all events must be published again. It fails with CodeUnknown if the published events have expired.
 func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
 	if !s.bus.AwaitStart(ctx) {
 		return entropy.Position{}, busError("wait for the embedded bus", ctx.Err())
@@ -85,7 +85,7 @@ func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
 	return events.pos, nil
 }
 
-// load reads each stream's head from the server.
+// load reads each stream's last sequence number and journal position from the server into s.heads.
 func (s *Sink) load(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -223,7 +223,7 @@ func (s *Sink) publish(ctx context.Context, stream string, messages []Message) e
 func (s *Sink) recreateStream(ctx context.Context, name string, last uint64) {
 	stream, err := s.bus.js.Stream(ctx, name)
 	if err != nil || stream.CachedInfo().State.LastSeq != last {
-		return // another publisher wrote to it; Deliver reloads the heads
+		return // another publisher wrote to the stream; Deliver reloads s.heads
 	}
 	s.bus.cfg.Logger.Error("a stream of the bus is damaged; recreating and refilling it", "stream", name, "last_seq", last)
 	if err := s.bus.js.DeleteStream(ctx, name); err != nil {
@@ -233,8 +233,9 @@ func (s *Sink) recreateStream(ctx context.Context, name string, last uint64) {
 	s.bus.reportMissing()
 }
 
-// finishRefill marks recreated streams as refilled once seq reaches both the journal's position at startup and the
-// furthest position that any stream had at load.
+// finishRefill marks recreated streams as complete once the journal has been republished up to s.rebuilt. That is the
+// journal's position at startup, or the newest event that Sink.load found in any stream, whichever is later. seq is the
+// last event published.
 func (s *Sink) finishRefill(ctx context.Context, seq uint64) error {
 	if seq < s.rebuilt {
 		return nil

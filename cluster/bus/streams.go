@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// The subjects. Without a suffix, a subject carries the control plane's events or producers' requests. A suffix
-// selects a command or an executor.
+// The NATS subjects. A bare subject carries the control plane's events or producers' requests. The comments below show
+// the suffix that may be appended, and what the longer subject carries.
 const (
 	SubjectRequested  = "actions.requested" // .<command>: orders for the command's executors
 	SubjectProgress   = "actions.progress"  // .<executor>: the executor's progress reports
@@ -54,17 +54,18 @@ type stream struct {
 	age         time.Duration
 	window      time.Duration // deduplication window
 	synced      bool          // an acknowledged message survives power loss
-	republished bool          // republished when the embedded server starts, so synced only on an external server
+	republished bool          // messages are resent when the embedded server starts, so only an external one must sync them
 	full        jetstream.DiscardPolicy
 	work        bool // work queue: acknowledged messages are deleted
-	facts       bool // holds journal events; the outbox refills it
+	facts       bool // holds journal events, which are republished if the stream is lost
 	open        bool // accessible to readers
 }
 
 const day = 24 * time.Hour
 
-// streamTable lists the streams. A stream that holds the only copy is synced to disk and rejects messages when full.
-// A stream that can be refilled, by the journal or by an executor that awaits its verdict, drops its oldest.
+// streamTable lists the streams. A stream that holds the only copy of its messages is synced to disk, and rejects new
+// messages when full. The others drop their oldest messages, which can be sent again: events are republished from the
+// journal, and an executor repeats a report until it gets a reply.
 func streamTable(sources []string) []stream {
 	one := func(s string) []string { return []string{s} }
 	return []stream{
@@ -92,8 +93,8 @@ func sourceSubjects(sources []string) []string {
 	return in
 }
 
-// factWindow is the deduplication window for journal events. It is short because tracking IDs during a fast refill
-// takes much memory. The sink prevents duplicates with the expected last sequence instead.
+// factWindow is the deduplication window for journal events. It is short because tracking IDs while the whole journal
+// is republished takes much memory. The sink prevents duplicates with the expected last sequence instead.
 const factWindow = 250 * time.Millisecond
 
 // The JetStream API levels that enable optional features.
@@ -197,8 +198,9 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 	return false, err
 }
 
-// seqsPerGeneration exceeds the number of messages that a stream receives between two failovers. Sequences stay exact
-// in JavaScript for 90,000 generations.
+// seqsPerGeneration is how far each failover or restore advances the first sequence number of new streams. It exceeds
+// the number of messages that a stream receives between two failovers. Sequence numbers still fit exactly in a
+// JavaScript number after 90,000 failovers.
 const seqsPerGeneration = 100_000_000_000
 
 // firstSeq returns the first sequence number of a new stream; 0 selects the server's default. After a failover or

@@ -82,7 +82,7 @@ func (s *Sink) takeUpdates(seq uint64) (ready []entropy.Event) {
 	return ready
 }
 
-// publishUpdates publishes the progress updates that are ready. The caller holds s.mu and has loaded the heads.
+// publishUpdates publishes the progress updates that are ready. The caller holds s.mu and has loaded s.heads.
 func (s *Sink) publishUpdates(ctx context.Context) {
 	ready := s.takeUpdates(s.heads[StreamEvents].has)
 	if len(ready) == 0 {

@@ -28,7 +28,7 @@ type Self struct {
 // AnswerConfig configures an [Answerer]. Self and Keys are required.
 type AnswerConfig struct {
 	Self Self
-	// Pin, if set, returns the current pin and overrides Self.Pin.
+	// Pin, if set, returns the fingerprint of the current CA, and overrides Self.Pin.
 	Pin func() [32]byte
 	// Keys returns the key with the given ID, or nil if there is none. It is called from two goroutines, for every
 	// packet that arrives.

@@ -48,9 +48,9 @@ const (
 	maxPause   = 2 * time.Second
 )
 
-// browseAfter is how long Find waits for a reply before it also tries multicast DNS, which some networks forward
-// even though they block other multicast. Find queries the resulting addresses directly. It then also queries
-// loopback, for a control plane that listens only there.
+// browseAfter is how long Find waits for a reply before it widens the search. It then browses by multicast DNS, which
+// some networks forward even though they block other multicast, and queries the addresses that it finds. It also
+// queries loopback, for a control plane that listens only there.
 const browseAfter = 2 * time.Second
 
 // Find sends queries until a control plane replies or ctx is done. It fails if none replies, or if the clock skew

@@ -89,8 +89,8 @@ func (a *Advertiser) Close() {
 // maxAdverts limits the adverts that one search processes, because anyone on the network can forge any number.
 const maxAdverts = 64
 
-// browse sends the addresses in a cluster's adverts to the seen channel. An empty cluster matches all adverts. Browsing
-// stops at the limit on adverts, or when end is called.
+// browse sends the addresses in a cluster's adverts to the "seen" channel. An empty cluster ID matches all adverts.
+// Browsing stops after maxAdverts adverts, or when the returned function is called.
 func browse(cluster string, seen chan<- netip.Addr) (end func()) {
 	enough := make(chan struct{})
 	left := maxAdverts // used only by the library's goroutine

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// OpenKey is a well-known key, so it authenticates nothing. A worker without a cluster or token uses it to find
-// control planes that are configured to trust their network. Access then depends on a user confirming a pairing code.
+// OpenKey is a well-known key, so it authenticates nothing. A worker without a cluster or token uses it to find control
+// planes that accept workers without a token (--trust-lan). Access then depends on a user confirming a pairing code.
 var OpenKey = sha256.Sum256([]byte("entropy/discovery/open"))
 
 var openID = IDOf(OpenKey[:])
@@ -18,8 +18,8 @@ var openID = IDOf(OpenKey[:])
 // maxFound limits the results of a survey, because anyone can forge replies.
 const maxFound = 16
 
-// Survey finds the control planes that trust their network. It queries until one replies, and then continues for the
-// given duration to collect other replies. It returns one result per certificate authority.
+// Survey finds the control planes that accept workers without a token (--trust-lan). It queries until one replies, and
+// then continues for the given duration to collect other replies. It returns one result per certificate authority.
 func Survey(ctx context.Context, cfg AskConfig, longer time.Duration) ([]Found, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now

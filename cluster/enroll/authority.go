@@ -95,14 +95,14 @@ func (a *Authority) addOriginalCA(answer *entropy.Joined, joined time.Time) {
 	}
 }
 
-// version returns the version of the latest rotation phase.
+// version returns the CA version, which increases whenever a CA rotation starts or finishes.
 func (a *Authority) version() uint64 {
 	a.versionMu.Lock()
 	defer a.versionMu.Unlock()
 	return a.newest
 }
 
-// recordVersion records the rotation version that a worker reported, and returns the latest version.
+// recordVersion records the CA version that a worker reported, and returns the current version.
 func (a *Authority) recordVersion(worker entropy.WorkerID, version uint64) uint64 {
 	a.versionMu.Lock()
 	defer a.versionMu.Unlock()

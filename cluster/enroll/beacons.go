@@ -16,7 +16,8 @@ type beacon struct {
 	key   []byte
 }
 
-// unseal decrypts and registers the discovery key for the token secret with the given hash.
+// unseal decrypts a join token's discovery key and adds it to ts.beacons. The arguments are the token's ID, the hash of
+// its secret, and the encrypted key.
 func (ts *Tokens) unseal(token, hash, sealed string) {
 	if sealed == "" {
 		return

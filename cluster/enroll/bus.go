@@ -12,8 +12,8 @@ import (
 
 // A token with a bus role grants access to the bus. The token's text is the user's password.
 
-// text returns the token text to give to the user. For a bus user, that is the bare secret: it serves as the
-// password, and the client verifies the server with the CA certificate.
+// text returns the token text to give to the user. It normally includes the cluster ID and CA pin. A bus user gets only
+// the secret, which serves as the NATS password; that client verifies the server with the CA certificate instead.
 func (ts *Tokens) text(t *entropy.Token, secret string) string {
 	if t.Role.OnBus() {
 		return secret
@@ -66,7 +66,8 @@ func (ts *Tokens) MayExecute(executor, command string) bool {
 	return !known || t.Role != entropy.RoleExecutor || slices.Contains(t.Commands, command)
 }
 
-// Claims returns the name of the executor with the oldest active token for a command, or "" if there is none.
+// Claims returns the name of an executor whose active token lists command, or "" if there is none. If several do, the
+// oldest token wins.
 func (ts *Tokens) Claims(command string) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -38,7 +38,7 @@ func tokenOf(who entropy.Principal) string {
 	return who.Name
 }
 
-// JobToken returns the token text to give to an actor's attempt.
+// JobToken returns the token with which one attempt of an actor job calls the API.
 func (ts *Tokens) JobToken(attempt entropy.Held) (string, error) {
 	secret, err := ts.conf.Auth.JobToken(attempt.JobID, attempt.AssignmentID)
 	return ts.ticket(secret), err

@@ -6,8 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Tell wraps workers so that its replies announce the current keyring and CA versions. The wrapper also records
-// the versions that each worker reports.
+// Tell wraps a worker service so that its replies announce the current keyring and CA versions. The wrapper also
+// records the versions that each worker reports.
 func Tell(workers entropy.WorkerService, k *Keyring, a *Authority) entropy.WorkerService {
 	return rotationAnnouncer{workers, k, a}
 }

@@ -85,14 +85,14 @@ func OpenKeyring(ctx context.Context, conf KeyringConfig) (*Keyring, error) {
 	return k, nil
 }
 
-// replace handles a keyring that was generated because the file was lost. It assigns a version that no worker can
-// hold, so that all workers fetch it. On the first start there are no workers, and it does nothing.
+// replace is called with a newly generated keyring if the keyring file was missing. It saves the keyring with a version
+// that no worker can hold, so that all workers fetch it. On the first start there are no workers, and it does nothing.
 func (k *Keyring) replace(ctx context.Context, made identity.Keyring) (identity.Keyring, error) {
 	workers, err := k.conf.Journal.Workers(ctx)
 	if err != nil || len(workers) == 0 {
 		return made, err
 	}
-	made.Version = max(k.record.From, 1) + 6 // skip to a version between rotations, past the last rotation's end at From+3
+	made.Version = max(k.record.From, 1) + 6 // each rotation adds 3, so this is one whole rotation beyond the last one
 	k.conf.Logger.Warn("the cluster key is missing; joined workers will fetch a new one and are not visible to gossip until then", "file", k.conf.Path,
 		"next", "if the file is lost, do nothing; otherwise restore it from the same backup as the journal and restart")
 	return made, identity.SaveKeyring(k.conf.Path, made)

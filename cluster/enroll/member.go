@@ -344,8 +344,8 @@ func (m *Member) accept(j entropy.Joined) (identity.Membership, identity.Keyring
 		}
 		next.CAPin = identity.PinOf(cert)
 	}
-	// The connection was verified by the pinned CA, directly or through its successors. A response that reports a CA
-	// rotation may therefore change the pin.
+	// The pinned CA, or a successor that it signed, has authenticated this connection. So a response that reports a CA
+	// rotation may change the pin. Any other change of the pin is rejected.
 	if old := m.known.CAPin; old != "" && next.CAPin != old && (j.Authority == 0 || next.CAPin == "") {
 		return fail(entropy.Errorf(entropy.CodeForbidden, "the control plane at %s uses a different CA from the one this worker trusts", m.Server()).
 			WithHint("check the address; if the control plane was reinstalled, run entropy worker reset-identity and join with a new token"))

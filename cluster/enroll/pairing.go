@@ -15,8 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
-// Limits on unauthenticated pairing requests. The rate limit also bounds guessing: to impersonate a worker, a man in
-// the middle needs a pairing whose check, one of 2^25 values, matches the one on the worker's screen.
+// Limits on unauthenticated pairing requests. The rate limit also bounds guessing. To impersonate a worker, a man in
+// the middle must start pairings until one's code has the same first half as the code on the worker's screen. That half
+// has 2^25 possible values.
 const (
 	maxPairings           = 16               // maximum number of pending pairings
 	maxPairingsPerAddress = 4                // maximum number of pending pairings from one address

@@ -67,8 +67,9 @@ func (ts *Tokens) Change(ctx context.Context, id string, c entropy.TokenChange) 
 	return ts.tokens[id].Info(now), nil
 }
 
-// MayAsk reports whether a person may request a command. Admins and operators may request any. The user role, like
-// a producer token that lists no commands, may request only unguarded ones, which cannot affect other tenants.
+// MayAsk reports whether the named user may request a command. The "guarded" argument means that the command can affect
+// other tenants. Admins and operators may request any command. The user role may request only unguarded ones, like a
+// producer token that lists no commands.
 func (ts *Tokens) MayAsk(name, command string, guarded bool) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

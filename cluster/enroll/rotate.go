@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
-// Rotate implements [api.Tokens]. A token has at most two valid secrets, so a second rotation is rejected until the
-// first one's overlap ends.
+// Rotate implements [api.Tokens]. A token has at most two valid secrets, so a second rotation is rejected until the old
+// secret from the first rotation has expired.
 func (ts *Tokens) Rotate(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

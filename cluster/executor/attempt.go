@@ -40,8 +40,8 @@ func (a *attempt) end(why error) {
 	}
 }
 
-// takeOrder processes one order, from its arrival until its result is spooled. wait is the consumer's AckWait: how long
-// NATS waits for an ACK or an in-progress signal.
+// takeOrder processes one order, from its arrival until its result is spooled. The "wait" argument is the consumer's
+// AckWait: how long NATS waits for an ACK or an in-progress signal.
 func (r *run) takeOrder(h *handler, msg jetstream.Msg, wait time.Duration) {
 	arrived := time.Now()
 	rec, err := decode(msg.Data(), h.command)
@@ -87,7 +87,7 @@ func (r *run) hold(a *attempt, msg jetstream.Msg) bool {
 		a.log.Debug("an order came again")
 		msg.Ack()
 	}
-	return false // if not bound yet, the goroutine that is binding it sends the ACK
+	return false // if no ACK was sent here, the goroutine that handles the first copy sends it
 }
 
 func (r *run) drop(a *attempt) {
@@ -98,7 +98,7 @@ func (r *run) drop(a *attempt) {
 
 // bind asks the control plane to assign the attempt to this process, and reports whether it did. It retries until the
 // deadline, and meanwhile tells NATS that the order is in progress. During shutdown it keeps waiting for the grace
-// period, because the attempt may already be bound, and then no other executor could run it.
+// period, because the attempt may already be assigned to this process, and then no other executor could run it.
 func (r *run) bind(a *attempt, msg jetstream.Msg, wait time.Duration, deadline time.Time) bool {
 	asking, done := context.WithDeadlineCause(r.work, deadline, errTimeout)
 	defer done()
@@ -117,8 +117,8 @@ func (r *run) bind(a *attempt, msg jetstream.Msg, wait time.Duration, deadline t
 	v, err := r.report(asking, r.envelope(entropy.ActionAcceptedType, a.rec, entropy.ActionReport{}))
 	switch {
 	case errors.Is(err, errTimeout):
-		// The attempt may have been bound and only the verdict lost. Report a failure, so that the control plane does
-		// not have to wait for a timeout.
+		// The attempt may have been assigned to this process, with only the reply lost. Report a failure, so that the
+		// control plane does not have to wait for a timeout.
 		r.ack(a, msg)
 		f := Failure{Err: errors.New("no verdict came within the TTL"), Kind: KindExpired}
 		rec := &record{Order: a.rec.Order, Event: a.rec.Event, Result: r.failed(a.rec, f, 0)}
@@ -152,8 +152,8 @@ func (r *run) ack(a *attempt, msg jetstream.Msg) {
 	}
 }
 
-// carryOut runs the handler of a bound attempt, spools the result and returns it. It returns nil if the attempt was
-// interrupted and the next process will resume it.
+// carryOut runs the handler of an attempt that was assigned to this process, writes the result to the spool and returns
+// it. It returns nil if the attempt was interrupted and the next process will resume it.
 func (r *run) carryOut(a *attempt) *record {
 	rec := &record{Order: a.rec.Order, Event: a.rec.Event}
 	if rec.Order.DryRun && !a.h.dryRun {
@@ -248,8 +248,8 @@ func (r *run) awaitStartReply(ctx context.Context, answered <-chan struct{}) {
 	}
 }
 
-// defaultReportInterval is the report interval for attempts that require no heartbeat. The replies to these reports deliver a
-// cancellation whose own message was lost.
+// defaultReportInterval is how often an attempt reports progress if it requires no heartbeat. Such reports are still
+// needed: if the message that cancels the attempt is lost, the reply to the next report repeats the cancellation.
 const defaultReportInterval = 30 * time.Second
 
 // heartbeat reports an attempt's liveness and progress three times per heartbeat interval, and whenever the handler
@@ -325,7 +325,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 	return r.failed(rec, f, took)
 }
 
-// maxResult is the size limit of a report, less room for the envelope.
+// maxResult limits the size of a handler's result, in bytes. It leaves 16 KiB for the rest of the report.
 const maxResult = entropy.MaxActionSize - 16<<10
 
 func encode(result any) (json.RawMessage, error) {

@@ -33,8 +33,8 @@ func DryRun() Option { return func(h *handler) { h.dryRun = true } }
 // the executor crashes or restarts, the attempt is resumed instead of being reported as lost.
 func Repeatable() Option { return func(h *handler) { h.repeatable = true } }
 
-// Apart gives a command n slots of its own, separate from Config.Slots. Use it for a handler that waits for other
-// actions, which may need the same executor.
+// Apart lets a command run up to n handlers at once, which do not count against Config.Slots. Use it for a handler that
+// waits for other actions, because those may need a slot of the same executor.
 func Apart(n int) Option { return func(h *handler) { h.slots = newSlots(n) } }
 
 // Describe sets the one-line description of a command that requesters see.
@@ -185,8 +185,8 @@ func (e *Executor) Run(ctx context.Context) error {
 	return err
 }
 
-// finish waits for handlers to return and for results to be acknowledged. If the link is broken, no acknowledgment
-// can arrive, so it waits only for the handlers.
+// finish waits for handlers to return and for results to be acknowledged. If the NATS connection has failed
+// permanently, no acknowledgment can arrive, so it waits only for the handlers.
 func (r *run) finish(broken bool) {
 	r.interrupt()
 	if !waitFor(&r.running, r.conf.Grace) {

@@ -21,7 +21,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// link is the executor's NATS connection. It sends reports and receives verdicts.
+// link is the executor's NATS connection. It sends reports and receives the control plane's replies (verdicts).
 type link struct {
 	conf Config
 	nc   *nats.Conn
@@ -143,7 +143,7 @@ func (l *link) fail(err error) {
 
 var forbiddenRe = regexp.MustCompile(`(?i)permissions violation for (publish|subscription) to "([^" ]+)"`)
 
-// asyncError fails the link on a permission violation, and logs other errors. NATS reports violations only
+// asyncError stops the executor on a permission violation, and logs other errors. NATS reports violations only
 // asynchronously; the call itself just times out.
 func (l *link) asyncError(err error) {
 	m := forbiddenRe.FindStringSubmatch(err.Error())
@@ -159,8 +159,8 @@ func (l *link) forbidden(verb, subject string) error {
 		WithHint("the credential must be named %s and must allow every command that the executor handles", l.conf.Name)
 }
 
-// checkForbidden fails the link if a publish to subject was denied. It covers connections from Config.Conn, which do
-// not use our error handler.
+// checkForbidden stops the executor if a publish to subject was denied. It covers connections from Config.Conn, which
+// do not use our error handler.
 func (l *link) checkForbidden(subject string) {
 	if err := l.nc.LastError(); err != nil && errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(err.Error(), `"`+subject+`"`) {
 		l.fail(l.forbidden("publish", subject))
@@ -233,7 +233,7 @@ func (l *link) report(ctx context.Context, ev *entropy.Event) (entropy.ActionVer
 	}
 }
 
-// dispatchVerdict passes a verdict to the call of report that is waiting for it.
+// dispatchVerdict passes the control plane's reply to the [link.report] call that is waiting for it.
 func (l *link) dispatchVerdict(v entropy.ActionVerdict) {
 	l.mu.Lock()
 	answer := l.waiting[v.Report]

@@ -62,11 +62,12 @@ type group struct {
 	err     error
 }
 
-// compactAt is large enough that compaction is rare, and small enough that the file loads quickly.
+// compactAt is the file size from which the spool may be compacted. It is large enough that compaction is rare, and
+// small enough that the file loads quickly.
 const compactAt = 1 << 20
 
-// preallocSize is the preallocation size, large enough to rarely run out. A sync that does not grow the file costs a
-// third as much as one that does.
+// preallocSize is how many zero bytes are added when the spool file is full, so that it rarely has to grow. A sync that
+// does not grow the file costs a third as much as one that does.
 const preallocSize = 256 << 10
 
 // openSpool loads the spool in dir, creating the directory if necessary.
@@ -138,8 +139,8 @@ func (s *spool) put(r *record) error {
 	return s.commit(&l, true, func(n int64) { s.remember(r, n, l.End != nil) })
 }
 
-// remember stores r in memory with a size of n bytes. If added is set, n is added to the previous record's size. The
-// caller holds mu.
+// remember stores r in memory, and notes that its line takes n bytes in the file. If "added" is true, that line extends
+// the attempt's earlier record, so the two sizes are summed. The caller holds mu.
 func (s *spool) remember(r *record, n int64, added bool) {
 	old := s.records[r.Order.AttemptID]
 	if old != nil && added {
@@ -159,7 +160,7 @@ func (s *spool) drop(id entropy.AttemptID) {
 }
 
 // forget removes an attempt whose result was acknowledged. The removal is not synced. If a crash undoes it, the result
-// is reported again and answered as superseded.
+// is reported again and the control plane ignores the duplicate.
 func (s *spool) forget(id entropy.AttemptID) error {
 	if !s.has(id) {
 		return nil

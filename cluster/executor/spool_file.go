@@ -98,8 +98,8 @@ func (s *spool) load() error {
 	return diskError(err, s.dir)
 }
 
-// replay applies the lines of b, and returns the unreadable ones. whole is true if there are none, and the last line
-// was not truncated by a crash.
+// replay applies the lines of b, and returns the unreadable ones. The "whole" result is true if there are none, and the
+// last line was not truncated by a crash.
 func (s *spool) replay(b []byte) (damaged []byte, whole bool, err error) {
 	whole = true
 	b = bytes.TrimRight(b, "\x00") // preallocated space

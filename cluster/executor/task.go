@@ -31,7 +31,7 @@ type Task struct {
 	news    chan struct{} // signaled when there is progress or output to report
 }
 
-// ActionID returns the action's ID: the idempotency key of the effect.
+// ActionID returns the action's ID. It is the same for all attempts, so use it as the idempotency key for side effects.
 func (t *Task) ActionID() string { return string(t.Order.ActionID) }
 
 // DryRun reports whether the handler should only describe what it would do, without side effects. It is true only
@@ -117,7 +117,8 @@ func (t *Task) progressReport() entropy.ActionReport {
 	return r
 }
 
-// lastOutput sends any remaining output before the result, after which it would be ignored. It waits only briefly.
+// lastOutput sends any remaining output. It must precede the result, because the control plane ignores output that
+// arrives later. It waits only briefly for the reply.
 func (r *run) lastOutput(ctx context.Context, a *attempt, t *Task) {
 	t.mu.Lock()
 	left := len(t.output)

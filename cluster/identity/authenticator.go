@@ -22,7 +22,8 @@ type Config struct {
 	// ClusterID and CAPin must match the corresponding fields of a presented [entropy.Ticket], if it has them. This
 	// rejects a damaged ticket or one from another cluster, even if its secret is valid. "" accepts any value.
 	ClusterID, CAPin string
-	// KnownPin, if set, checks a ticket's pin instead of CAPin. It allows for CA rotations since the ticket was issued.
+	// KnownPin, if set, is used instead of CAPin to check the CA fingerprint in a ticket. It can accept earlier CAs, so
+	// that tickets stay valid after a CA rotation.
 	KnownPin func(pin string) bool
 	// SessionKey signs browser sessions. It should be 32 random bytes that persist across restarts. If it is nil, a
 	// restart signs every browser out.
@@ -44,7 +45,7 @@ type Authenticator struct {
 	run       string    // a public key that identifies this process in request signatures; see [entropy.Run]
 	began     time.Time // start time of this run
 	replays   replayCache
-	runSecret *ecdh.PrivateKey // the field run holds the matching public key; see [entropy.RunKey]
+	runSecret *ecdh.PrivateKey // private key for the public key in the "run" field; see [entropy.RunKey]
 
 	mu     sync.RWMutex
 	tokens map[string]entropy.Token    // by id
@@ -409,8 +410,9 @@ func (a *Authenticator) Guard(ctx context.Context, r *http.Request) (guarded con
 	}
 }
 
-// recheck revalidates the guarded requests of all tokens and of the given worker. It skips other workers, whose
-// requests depend only on their own keys. That matters in a large cluster, because every join calls recheck.
+// recheck revalidates the long-running requests that [Authenticator.Guard] tracks: those that use any token, and those
+// of the given worker. It skips other workers, whose requests depend only on their own keys. That matters in a large
+// cluster, because every join calls recheck.
 func (a *Authenticator) recheck(worker entropy.WorkerID) {
 	a.mu.RLock()
 	var open []*guard

@@ -24,8 +24,8 @@ const (
 	ClientCertFile = "client.pem"
 )
 
-// justIssued is how long a new certificate counts as fresh regardless of its dates, because this machine's clock or the
-// control plane's may be years off.
+// justIssued is how long a new certificate is used without checking its dates for renewal. This machine's clock or the
+// control plane's may be years off, which would otherwise cause a renewal at every handshake.
 const justIssued = 10 * time.Minute
 
 // ClientCertificate manages a worker's or user's certificate for mutual TLS. It fetches the certificate when a server
@@ -34,7 +34,7 @@ const justIssued = 10 * time.Minute
 type ClientCertificate struct {
 	// KeyFile and CertFile hold the key and the certificate.
 	KeyFile, CertFile string
-	// Fetch exchanges a CSR for a PEM certificate. It must use a separate connection.
+	// Fetch exchanges a CSR for a PEM certificate. It is called during a TLS handshake, so it must use a separate connection.
 	Fetch  func(ctx context.Context, csr string) (string, error)
 	Now    func() time.Time // nil means time.Now
 	Logger *slog.Logger     // nil discards

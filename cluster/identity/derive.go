@@ -28,8 +28,8 @@ func Derive(secret []byte, purpose string) []byte {
 }
 
 // BeaconKey returns the key that authenticates discovery packets between a token's holder and the control plane. text
-// is a credential or an [entropy.Ticket]. The key is derived from the secret itself, because its [Hash] is visible in
-// the journal.
+// is a credential or an [entropy.Ticket]. The key is derived from the secret itself, not from its [Hash], which is
+// visible in the journal.
 func BeaconKey(text string) ([]byte, error) {
 	if _, err := Parse(text); err != nil {
 		return nil, err

@@ -69,8 +69,8 @@ func (a *Authenticator) checkOwner(j *entropy.Job) error {
 		j.ID, name, j.TenantName())
 }
 
-// hadToken reports whether a user has an unrevoked token that already existed at the given time. This detects a name
-// that was reused under an earlier release, which did not record reuse.
+// hadToken reports whether a user has an unrevoked token that already existed at the given time. If not, the name may
+// have belonged to someone else then. The check is needed because earlier releases did not record the reuse of a name.
 func (a *Authenticator) hadToken(name string, at time.Time) bool {
 	a.mu.RLock()
 	defer a.mu.RUnlock()

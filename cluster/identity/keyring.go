@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// secretKeyBytes is the length of a cluster's secret, and of a sealer's.
+	// secretKeyBytes is the length of each secret in a [Keyring], and of the key of a [Sealer].
 	secretKeyBytes = 32
 	// maxRetired is the number of most recently retired secrets to keep.
 	maxRetired = 8

@@ -20,7 +20,7 @@ const (
 	ClusterKeyFile = "cluster.key"
 	// MembershipFile holds a worker's [Membership].
 	MembershipFile = "cluster.json"
-	// WorkerKeyFile holds a worker's own credential, 0600.
+	// WorkerKeyFile holds a worker's own credential, with mode 0600.
 	WorkerKeyFile = "worker.key"
 	// ServerFile holds the address at which a worker last reached its control plane.
 	ServerFile = "server.url"

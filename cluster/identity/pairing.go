@@ -54,7 +54,8 @@ func NewNonce() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Commit returns the commitment to a nonce. It does not cover the sender's identity; the pairing's digest does.
+// Commit returns a hash that commits the worker to a nonce without revealing it. The hash does not cover the worker's
+// identity, because Pairing.digest does.
 func Commit(nonce string) string {
 	sum := sha256.Sum256([]byte("entropy/pairing/commit/" + nonce))
 	return hex.EncodeToString(sum[:])

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// SealKeyFile in a control plane's data directory holds the key of its [Sealer], 0600.
+// SealKeyFile (in a control plane's data directory) holds the key of its [Sealer]. The file has mode 0600.
 const SealKeyFile = "seal.key"
 
 // Sealer encrypts small secrets for storage where others can read them, such as in journal events, which may be

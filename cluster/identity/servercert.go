@@ -21,7 +21,7 @@ import (
 const (
 	serverLife  = 30 * 24 * time.Hour
 	serverRenew = serverLife / 3 // remaining lifetime at which the certificate is renewed
-	// hostCheckInterval is the minimum interval between checks, made during handshakes, for changed host addresses.
+	// hostCheckInterval limits how often a TLS handshake checks whether the host's names or addresses have changed.
 	hostCheckInterval = 10 * time.Second
 )
 

@@ -33,9 +33,9 @@ const (
 	maxSignatures = 1 << 20
 )
 
-// ErrStale rejects a request whose signature is for a different run of the control plane, is outside the time window,
-// or was replayed. It does not count as a failed login: the response carries the current run and time, and the worker
-// retries.
+// ErrStale rejects a request that was signed for a different run (process) of the control plane, was signed outside the
+// time window, or was replayed. It does not count as a failed login: the response carries the current run and time, and
+// the worker retries.
 var ErrStale = entropy.Errorf(entropy.CodeUnauthorized,
 	"the request was signed for a different run of the control plane or a different time, or it was replayed").
 	WithHint("sign it again with the value of the %s header; entropy worker does this automatically", entropy.HeaderSignFor)
@@ -62,7 +62,7 @@ func (a *Authenticator) BindWorkerKey(id entropy.WorkerID, keyHash string, publi
 	}
 }
 
-// Run returns the control plane's run ID and elapsed time, which workers include in their signatures.
+// Run returns the ID of this control plane process and the time since its start. Workers include both in their signatures.
 func (a *Authenticator) Run() entropy.Run {
 	return entropy.Run{ID: a.run, Time: a.now().Sub(a.began).Milliseconds()}
 }
@@ -78,8 +78,8 @@ func (a *Authenticator) SignedBy(r *http.Request) (public [ed25519.PublicKeySize
 	return s.Key, err == nil
 }
 
-// checkSignature checks the signature of a request that presents a worker's key. If known is set, the request was already
-// accepted, and only the signer's identity is checked.
+// checkSignature checks the signature of a request that presents a worker's key. If the "known" argument is true, the
+// request was already accepted, and only the signer's identity is checked.
 func (a *Authenticator) checkSignature(r *http.Request, key Credential, known bool) error {
 	if a.conf.Signing == SignIgnored {
 		return nil
@@ -133,8 +133,9 @@ func (a *Authenticator) admitOnce(r *http.Request, key Credential, s *entropy.Si
 	return nil
 }
 
-// verify reports whether the holder of s.Key signed the request, either directly or with a run key. It caches one run
-// key per bound worker, so that unknown callers cannot consume memory.
+// verify reports whether the holder of s.Key signed the request. The worker may use that key directly, or an
+// [entropy.RunKey], a secret that it shares with this process. One run key is cached per worker, and only for workers
+// with a registered signing key, so that unknown callers cannot consume memory.
 func (a *Authenticator) verify(r *http.Request, key Credential, s *entropy.Signature) bool {
 	call := entropy.SignedCall{KeyHash: key.Hash, Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)}
 	id, offer := entropy.WorkerID(key.ID), r.Header.Get(entropy.HeaderRunKey)
@@ -179,8 +180,9 @@ func (b *signedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// replayCache is a two-generation replay cache for signatures within the time window. After it drops a generation, it rejects
-// any signature that is no newer than the dropped ones.
+// replayCache remembers recent signatures, to detect replays. It keeps two sets (generations), and drops the older one
+// when the newer one is full or old enough. It can then no longer recognize the dropped signatures, so it rejects any
+// signature that is not newer than all of them.
 type replayCache struct {
 	mu        sync.Mutex
 	last, now replayGeneration

@@ -52,9 +52,9 @@ type Succession struct {
 	changes uint64              // rises with every change
 }
 
-// OpenSuccession loads the CAs in dir, creating the first one if necessary. pin and next identify the current and next
-// CA according to the journal, or are "" if it has none. They are used to complete or undo a step that a crash
-// interrupted.
+// OpenSuccession loads the CAs in dir, creating the first one if necessary. The arguments "pin" and "next" are the
+// fingerprints of the current and next CA according to the journal, or are "" if it has none. They are used to complete
+// or undo a step that a crash interrupted.
 func OpenSuccession(dir, clusterID, pin, next string, now time.Time) (*Succession, error) {
 	s := &Succession{dir: dir, clusterID: clusterID}
 	if err := s.recoverPromotion(); err != nil {
@@ -91,7 +91,7 @@ func OpenSuccession(dir, clusterID, pin, next string, now time.Time) (*Successio
 
 func (s *Succession) path(name string) string { return filepath.Join(s.dir, name) }
 
-// recoverPromotion completes a promotion that was interrupted after the old key was replaced.
+// recoverPromotion completes a [Succession.Promote] that was interrupted after it replaced the old CA's key.
 func (s *Succession) recoverPromotion() error {
 	key, err := readKey(s.path(CAKeyFile))
 	if err != nil {

@@ -41,7 +41,7 @@ const (
 // Credential is a parsed credential. It has not been verified.
 type Credential struct {
 	Role entropy.Role
-	ID   string // the worker's name for a worker key; otherwise the token's ID
+	ID   string // the worker's name for a worker key, the job's ID for a job token, or else the token's ID
 	Hash string // see Hash
 
 	// Cluster and CAPin come from the enclosing [entropy.Ticket], and are "" for a bare credential. Hash does not

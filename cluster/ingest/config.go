@@ -33,8 +33,8 @@ type Config struct {
 	// HashKey is the HMAC key for hashing personal data, which prevents dictionary attacks. It cannot be set in a
 	// rules file.
 	HashKey []byte `yaml:"-"`
-	// Named means that the ledger has events whose IDs were derived by earlier releases. The normalizer then also
-	// computes those IDs, to detect duplicates. It cannot be set in a rules file.
+	// Named means that the ledger has events whose IDs were derived by the different method of earlier releases. The
+	// normalizer then computes an ID by that method too, to detect duplicates. Named cannot be set in a rules file.
 	Named bool `yaml:"-"`
 }
 
@@ -173,7 +173,7 @@ func (r *Rule) problems() (p []string) {
 	return p
 }
 
-// template is text with paths in between: text[0] path[0] text[1] and so on.
+// template is a parsed template, in which literal text alternates with field paths: text[0], paths[0], text[1] and so on.
 type template struct {
 	text  []string
 	paths []string

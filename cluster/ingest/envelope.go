@@ -11,8 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
-// read fills e from an envelope document. Field names are case-sensitive. It normalizes equivalent forms, such as a
-// numeric ID or a top-level "attrs.size", in both e and doc.
+// read fills e from doc, a decoded JSON object in Entropy's event format. Field names are case-sensitive. It normalizes
+// alternative forms in both e and doc: for example, a numeric ID becomes a string, and a top-level "attrs.size" moves
+// into attrs.
 func read(e *entropy.Event, doc map[string]any, style *when.Style) (err error) {
 	unfold(doc)
 	for _, f := range [...]struct {

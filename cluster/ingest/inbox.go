@@ -15,8 +15,8 @@ import (
 
 // Ledger is the part of the ledger that an [Inbox] uses. A change is durable when its method returns without an error.
 type Ledger interface {
-	// Record stores observations and dead letters in one transaction. It reports which observations were duplicates
-	// by event ID, and returns the IDs of the dead letters.
+	// Record stores observations (imported events) and dead letters (unreadable items) in one transaction. It reports
+	// which observations were duplicates by event ID, and returns the IDs of the dead letters.
 	Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error)
 	Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error)
 	DeadItems(ctx context.Context, after int64, limit int) ([]entropy.DeadItem, error)

@@ -81,8 +81,9 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// Normalize converts an item into an observation; kept is false if a rule discards it. A CloudEvent needs no matching
-// rule, and its time defaults to the given arrival time. An error explains why the item cannot be converted.
+// Normalize converts an external JSON record into an event for the ledger. The "kept" result is false if a rule
+// discards the record. A CloudEvent needs no matching rule, and its time defaults to the given arrival time. An error
+// explains why the record cannot be converted.
 func (n *Normalizer) Normalize(item []byte, came time.Time) (o entropy.Observation, kept bool, err error) {
 	return n.NormalizeNext(item, 0, came)
 }
@@ -135,8 +136,9 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 	return n.finish(doc, &n.style, item, equal)
 }
 
-// formerID is the name of the envelope field that holds the ID that earlier releases gave the same record. It travels
-// with the event because entropy import applies rules on the client.
+// formerID names the event field that holds the ID that earlier releases gave the same record, for detecting
+// duplicates. It must be sent with the event, because "entropy import" applies rules on the client, so the server never
+// sees the original record.
 const formerID = "former_id"
 
 // ruleFor returns the first rule that matches an item, and the document that it matched.

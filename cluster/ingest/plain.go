@@ -14,10 +14,11 @@ import (
 // stored body is their own text with the members sorted. All other items, including invalid ones, are left to
 // readDocument. FuzzPlain checks that the two agree.
 
-// member is a name and its value as JSON text.
+// member is one field of a JSON object. Its value is unparsed JSON text.
 type member struct{ name, value []byte }
 
-// readPlain parses an item into o, and reports whether it succeeded. It is for items that match no rule.
+// readPlain parses an item that is already in Entropy's event format into o, and reports whether it succeeded. It is
+// used only if no rules are configured.
 func (n *Normalizer) readPlain(r *skim.Reader, o *entropy.Observation, item []byte, equal int) bool {
 	if len(item) > entropy.MaxObservation || !verbatim(item) {
 		return false

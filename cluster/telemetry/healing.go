@@ -3,11 +3,11 @@ package telemetry
 import "github.com/prometheus/client_golang/prometheus"
 
 // HealingStats holds statistics on self-healing: the alarms from comparing workers with their peers, and the remedies
-// applied. Each map contains all its keys from the start.
+// applied. Each map contains every possible key, even if its count is zero.
 type HealingStats struct {
 	On           bool           // remedies are applied, not only suggested
-	Alarms       map[string]int // open now, by channel
-	Restrictions map[string]int // in force, by kind
+	Alarms       map[string]int // open alarms, by type (failing, slow, stuck and so on)
+	Restrictions map[string]int // current worker restrictions, by kind (quarantined or slow)
 	Remedies     map[string]int // applied since the start, by command
 }
 

@@ -4,7 +4,7 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // RulesStats holds statistics on the rules that turn anomalies into actions.
 type RulesStats struct {
-	Storm      bool  // too many actions were triggered, so all rules only suggest
+	Storm      bool  // too many actions were triggered, so all rules suggest actions instead of running them
 	Demoted    int   // rules that now need approval because their actions did harm
 	Matched    int64 // matched deviations, counted once per rule
 	Fired      int64

@@ -52,7 +52,7 @@ type Histogram struct {
 	Buckets map[float64]uint64
 }
 
-// Config of a [Registry]. The zero value serves runtime and request metrics only.
+// Config configures a [Registry]. The zero value serves runtime and request metrics only.
 type Config struct {
 	// Version is the release, for entropy_build_info; "" means "dev".
 	Version string

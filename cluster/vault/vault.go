@@ -38,7 +38,7 @@ type Config struct {
 	Sealer  *identity.Sealer
 	// Job returns a job with its lease.
 	Job func(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
-	// JobToken returns the token of an actor's attempt. Nil means that actors get none.
+	// JobToken returns the token with which one attempt of an actor job calls the API. Nil means that actors get none.
 	JobToken func(entropy.Held) (string, error)
 	Logger   *slog.Logger
 	Now      func() time.Time // nil means time.Now
@@ -132,7 +132,8 @@ func (v *Vault) Set(ctx context.Context, name string, to entropy.SecretValue) (e
 	return v.change(ctx, tenant, name, file)
 }
 
-// sealName binds an encrypted value to its secret and file, so that values cannot be swapped.
+// sealName returns the associated data for encrypting a secret's value. It includes the tenant, name and file, so that
+// a value that is swapped with another fails to decrypt.
 func sealName(tenant, name, file string) string { return "secret " + tenant + "/" + name + " " + file }
 
 func (v *Vault) count(tenant string) (n int) {
@@ -144,8 +145,8 @@ func (v *Vault) count(tenant string) (n int) {
 	return n
 }
 
-// change journals the file that now holds a secret, or "" to remove it, and deletes the previous file. The caller holds
-// the lock.
+// change records in the journal which file now holds a secret's value, and deletes the previous file. An empty file
+// name removes the secret. The caller holds the lock.
 func (v *Vault) change(ctx context.Context, tenant, name, file string) (entropy.SecretInfo, error) {
 	old := v.kept[tenant+"/"+name]
 	if old == nil {
@@ -210,7 +211,8 @@ func (v *Vault) List(ctx context.Context) []entropy.SecretInfo {
 	return list
 }
 
-// names maps each variable of spec that the vault supplies to its secret's name.
+// names maps a job's environment variables to the names of the vault secrets that supply their values. It omits secrets
+// that are files on the worker.
 func names(spec *entropy.JobSpec) map[string]string {
 	kept := map[string]string{}
 	for variable, ref := range spec.Secrets {

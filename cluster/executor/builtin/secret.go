@@ -9,15 +9,14 @@ import (
 	"strings"
 )
 
-// Secret is a reference to a secret: "env:NAME" is that environment variable of
-// the executor, "file:/path" the content of that file without its last line end.
-// The reference may be shown; the secret is read when it is used, so it can be
-// replaced without a restart, and is never in an event or a log.
+// Secret is a reference to a secret. "env:NAME" refers to an environment variable of the executor. "file:/path" refers
+// to a file's content without its final line ending. The reference itself is safe to show. The secret is read at each
+// use, so it can be replaced without a restart. It never appears in an event or a log.
 type Secret string
 
 const maxSecret = 64 << 10 // largest secret file, in bytes
 
-// Validate reports whether s is a reference. It does not read the secret.
+// Validate returns an error unless s has the form env:NAME or file:/path. It does not read the secret.
 func (s Secret) Validate() error {
 	kind, name, _ := strings.Cut(string(s), ":")
 	switch {
@@ -26,7 +25,7 @@ func (s Secret) Validate() error {
 	case kind == "file" && filepath.IsAbs(name):
 		return nil
 	}
-	// The text is not quoted: it may be the secret itself, put here by mistake.
+	// Do not include s in the error: the user may have given the secret itself by mistake.
 	return errors.New("a secret must be a reference: env:NAME or file:/path")
 }
 

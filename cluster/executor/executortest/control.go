@@ -17,10 +17,11 @@ import (
 
 // Config lists the executors and the faults to inject.
 type Config struct {
-	// Executors by name, with the commands that each may carry out.
+	// Executors maps each executor's name to the commands that it may run.
 	Executors map[string][]string
-	// Verdict is called with each report and its verdict. It returns one delay for each copy of the verdict to send;
-	// an empty result drops the verdict. It may be called concurrently. The default sends one copy immediately.
+	// Verdict is called with each report and its verdict (the control plane's reply). It returns one delay for each
+	// copy of the verdict to send; an empty result drops the verdict. It may be called concurrently. The default sends
+	// one copy immediately.
 	Verdict func(report *entropy.Event, v entropy.ActionVerdict) []time.Duration
 	// StartWithin is how long an accepted attempt may take to start before another is issued; 0 means no limit.
 	StartWithin time.Duration
@@ -315,7 +316,7 @@ func (c *Control) Action(id entropy.ActionID) Action {
 	return a
 }
 
-// Until waits until an action satisfies ok, and returns it. what describes the condition in the failure message.
+// Until waits until an action satisfies ok, and returns it. The "what" argument describes the condition in the failure message.
 func (c *Control) Until(id entropy.ActionID, what string, ok func(a Action) bool) Action {
 	c.tb.Helper()
 	limit := time.After(readyIn)

@@ -20,15 +20,16 @@ const (
 	kindSizing  = "sizing"
 )
 
-// limits holds how long a job may be inactive, or leave a GPU idle, before it gets a notice. The values come from the
-// policy or its defaults.
+// limits holds how long a job may be inactive, or leave a GPU idle, before a warning is shown for it. The values come
+// from the policy or its defaults.
 type limits struct{ quiet, idleGPU time.Duration }
 
 func limitsOf(p *entropy.Policy) limits {
 	return limits{cmp.Or(p.QuietAfter.D(), 15*time.Minute), cmp.Or(p.IdleGPUAfter.D(), 30*time.Minute)}
 }
 
-// judge returns the notices of a running job.
+// judge returns the warnings that apply to a running job: that it is stuck, shows no activity, or leaves a GPU idle.
+// The "stuck" argument is the reason to think that it is stuck, or "".
 func (r *run) judge(l limits, stuck string, now time.Time) (all []entropy.JobNotice) {
 	if r.job.CancelRequested || r.job.PreemptRequested {
 		return nil
@@ -106,8 +107,9 @@ func sizing(t *entropy.Attempt) (all []entropy.JobNotice) {
 	return all
 }
 
-// memoryHint returns the hint for an attempt whose hosts all have memory samples, or "". Samples are only a
-// lower bound, so it suggests a smaller request only from the peak of a cgroup, which is what --mem limits.
+// memoryHint suggests a better --mem value for an attempt, or returns "". All of the attempt's hosts must have memory
+// samples. Samples can miss short peaks, so a specific smaller value is suggested only if the exact peak is known from
+// the job's cgroup. That peak is what --mem limits.
 func memoryHint(t *entropy.Attempt) string {
 	var sampled, peak int64
 	exact := true

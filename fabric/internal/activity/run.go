@@ -9,15 +9,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/accounting"
 )
 
-// run is a running attempt.
+// run holds what the watcher knows about the current attempt of a running job.
 type run struct {
 	job     *entropy.Job
-	since   time.Time // when the watcher learned of it
-	members []member  // by rank; nil before its first heartbeat
+	since   time.Time // when the watcher first saw the attempt, or last saw it in setup
+	members []member  // one entry per host, by rank; nil before the first heartbeat
 
-	moved   time.Time     // when its progress last changed
+	moved   time.Time     // when the job's progress report last changed
 	longest time.Duration // the longest interval between two such changes
-	active  time.Time     // its last progress of any kind
+	active  time.Time     // time of the last sign of progress, such as a report, checkpoint or new phase
 
 	series  series
 	notices []entropy.JobNotice
@@ -79,7 +79,8 @@ func (r *run) ended(rank int) bool {
 	return len(all) > 0 && all[rank].End != ""
 }
 
-// allSetUp reports whether every member has finished its setup. One that has exited counts only when its success is recorded.
+// allSetUp reports whether a multi-node job has finished its setup on every host. A host whose process has already
+// exited counts only once its success is recorded.
 func (r *run) allSetUp() bool {
 	for rank, t := range r.attempt().Members {
 		m := &r.members[rank]
@@ -90,7 +91,8 @@ func (r *run) allSetUp() bool {
 	return true
 }
 
-// samples returns each member's sample. It is empty if the member has ended or its worker is silent.
+// samples returns the latest usage sample of each of the job's hosts, by rank. An entry is the zero value if the job
+// has ended on that host, or its worker has sent no heartbeat within the lease TTL.
 func (r *run) samples(now time.Time) []entropy.Sample {
 	all := make([]entropy.Sample, len(r.members))
 	for rank, m := range r.members {
@@ -101,7 +103,7 @@ func (r *run) samples(now time.Time) []entropy.Sample {
 	return all
 }
 
-// total adds up the members. It returns nil if none has been measured.
+// total returns the job's resource usage, summed over its hosts. It returns nil if no host has been measured.
 func (r *run) total(now time.Time) *entropy.Sample {
 	all := r.samples(now)
 	if !slices.ContainsFunc(all, func(s entropy.Sample) bool { return s.Output != nil }) {
@@ -120,7 +122,7 @@ func (r *run) total(now time.Time) *entropy.Sample {
 	return &sum
 }
 
-// quiet returns how long all members have been inactive, or nil if that is unknown for any member.
+// quiet returns how long the job has been inactive on all of its hosts, or nil if that is unknown for any host.
 func (r *run) quiet(now time.Time) (shortest *entropy.Duration) {
 	for rank, s := range r.samples(now) {
 		m := &r.members[rank]

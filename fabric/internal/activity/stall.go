@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// leastDue is the longest gap between heartbeats that never counts as late.
+	// leastDue is the lower limit of member.due. A heartbeat within this time of the previous one never counts as late.
 	leastDue = 6 * time.Second
 	// leastReports is how many progress reports are needed to know a job's usual pauses.
 	leastReports = 3
 )
 
-// count adds the gap before a heartbeat to the time without progress, unless the heartbeat is late: the host may have
-// been suspended, or unable to deliver a checkpoint. The threshold for lateness adapts to the worker's interval.
+// count adds gap, the time since the previous heartbeat, to m.stalled. It ignores the gap if the heartbeat is late,
+// because then the job may not be at fault: its host may have been suspended, or unable to deliver a checkpoint. The
+// threshold for lateness adapts to the worker's heartbeat interval.
 func (m *member) count(gap time.Duration) {
 	due := max(m.due, leastDue)
 	if gap <= due {
@@ -64,7 +65,8 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	return peers.Observation{Fresh: true, Moved: r.active, Stalled: max(0, slices.Min(stalls)-2*pause), NoRhythm: !known}
 }
 
-// rhythm returns the longest pause between progress reports, and whether enough are known. A job without reports has no pauses.
+// rhythm returns the longest pause between the job's progress reports, and whether there were enough reports to trust
+// that value. For a job that has never reported progress, it returns 0 and true.
 func (r *run) rhythm() (pause time.Duration, known bool) {
 	switch {
 	case r.moved.IsZero(), slices.ContainsFunc(r.members, func(m member) bool { return m.changes >= leastReports }):

@@ -61,7 +61,7 @@ func (w *Watcher) Series(id entropy.JobID) entropy.SampleSeries {
 	return entropy.SampleSeries{Points: points}
 }
 
-// idleNotices returns the job's notices except the one that it is stuck, which is reported as an alarm instead.
+// idleNotices returns the job's notices without the "stuck" notice, which is reported as an alarm instead.
 func (r *run) idleNotices() []entropy.JobNotice {
 	return slices.DeleteFunc(slices.Clone(r.notices), func(n entropy.JobNotice) bool { return n.Kind == kindStuck })
 }
@@ -78,7 +78,8 @@ func (w *Watcher) Notes(id entropy.JobID) (notes []string) {
 	return notes
 }
 
-// Idle returns the jobs that are quiet or leave a GPU idle, with those notices, oldest first.
+// Idle returns the running jobs that show no activity or leave a GPU idle, oldest first. Each job's Activity holds the
+// notices that say so.
 func (w *Watcher) Idle() (all []*entropy.Job) {
 	w.each(func(r *run) {
 		if notices := r.idleNotices(); len(notices) > 0 {

@@ -1,6 +1,6 @@
-// Package activity follows the samples and progress reports of running jobs in a control plane. It
-// decides when a job is quiet or leaves a GPU idle, and reports progress to the search for stuck
-// jobs. It keeps everything in memory: the workers hold the timers of those two notices, so they survive a restart.
+// Package activity tracks the resource usage and progress reports of running jobs in a control plane. It warns when a job is
+// quiet (shows no activity) or leaves a GPU idle, and passes each job's progress on to stuck-job detection. It keeps everything
+// in memory. The idle times still survive a restart of the control plane, because the workers measure them.
 package activity
 
 import (
@@ -18,9 +18,9 @@ import (
 
 // Healer detects stuck jobs.
 type Healer interface {
-	// Observe records what heartbeats have shown of a running attempt.
+	// Observe records a running attempt's progress, as seen in its workers' heartbeats.
 	Observe(job entropy.JobID, id entropy.AssignmentID, o peers.Observation)
-	// Stuck returns the evidence that a running job is stuck, or "".
+	// Stuck explains why a running job seems stuck. It returns "" if the job does not.
 	Stuck(id entropy.JobID) string
 }
 
@@ -97,7 +97,8 @@ func (w *Watcher) followJob(j *entropy.Job) {
 	}
 }
 
-// Heard records a worker's heartbeat, and returns the members whose jobs have finished their setup on all hosts.
+// Heard records a worker's heartbeat. The hosts of a multi-node job wait for each other after their setup. Heard
+// returns this worker's assignments that may stop waiting, because all hosts are ready.
 func (w *Watcher) Heard(worker entropy.WorkerID, held []entropy.Held) (proceed []entropy.AssignmentID) {
 	now := w.now()
 	w.mu.Lock()
@@ -128,7 +129,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if w.review(ctx) && len(sending) == 0 { // a slow journal must not delay the progress of other jobs
+		if w.review(ctx) && len(sending) == 0 { // send in the background, so that a slow journal cannot delay reviews
 			sending <- struct{}{}
 			sender.Go(func() { w.send(ctx); <-sending })
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 )
 
-// openAnalyzer creates the analyzer, before anything is recorded in the ledger.
+// openAnalyzer creates the analyzer. Call it before anything is recorded in the ledger.
 func (e *Engine) openAnalyzer(ctx context.Context) (err error) {
 	e.ledger.LogTo(e.log)
 	if e.conf.Analyzer == nil {
@@ -47,7 +47,8 @@ func (e *Engine) Entropy() entropy.EntropyService {
 	return detectors{e.watch, e.healer}
 }
 
-// Muted reports whether a mute covers each entity now. The result is empty if the analyzer is off or too busy to answer.
+// Muted reports for each entity whether its alarms are currently muted. The result is empty if the analyzer is off or
+// too busy to answer.
 func (e *Engine) Muted(ctx context.Context, entities []string) map[string]bool {
 	if e.watch == nil {
 		return nil
@@ -65,7 +66,7 @@ func (e *Engine) Muted(ctx context.Context, entities []string) map[string]bool {
 	return muted
 }
 
-// detectors combines the alarms of the analyzer and of the peer comparison in one service.
+// detectors is the analyzer's service, extended so that Adopt also ends the healer's alarms about workers and jobs.
 type detectors struct {
 	*live.Watcher
 
@@ -91,8 +92,8 @@ func (e *Engine) analyzerStats() telemetry.AnalyzerStats {
 // busFollower names the ledger cursor that tracks which findings were published on the bus.
 const busFollower = "bus.entropy"
 
-// publishFindings publishes the analyzer's findings on the bus until ctx ends. Delivery is at least once, and
-// resumes where it last stopped. A new stream is refilled from the ledger.
+// publishFindings publishes the analyzer's findings on the bus until ctx ends. Delivery is at least once, and resumes
+// where it last stopped. If the NATS stream was recreated, all findings in the ledger are published again.
 func (e *Engine) publishFindings(ctx context.Context) {
 	if e.bus != nil {
 		e.bus.RelayFindings(ctx, e.relayFindings)
@@ -116,7 +117,7 @@ func (e *Engine) relayFindings(ctx context.Context, refilled func()) error {
 	return f.Run(ctx)
 }
 
-// ownFindings returns the events that the analyzer or the rules recorded, except the analyzer's start.
+// ownFindings returns the events that the analyzer or the rules recorded, except those that only mark a start of the analyzer.
 func ownFindings(rows []entropy.LedgerEntry) (events []entropy.Event) {
 	for i := range rows {
 		var e entropy.Event

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 )
 
-// openClickHouse creates the mirror, if one is configured. It does not connect yet.
+// openClickHouse creates the mirror that copies the ledger to ClickHouse, if that is configured. It does not connect yet.
 func (e *Engine) openClickHouse(ctx context.Context) (err error) {
 	if e.conf.ClickHouse.URL == "" {
 		return nil
@@ -28,7 +28,8 @@ type confirmedRows struct {
 	barrier func(context.Context) error
 }
 
-// SetMirror implements [ledger.Mirrored]. The mirror records each batch before it sends it.
+// SetMirror implements [ledger.Mirrored]. The mirror calls it before sending each batch, so waiting for the standby
+// here delays that batch.
 func (s confirmedRows) SetMirror(ctx context.Context, name string, state ledger.MirrorState) error {
 	if err := s.Mirrored.SetMirror(ctx, name, state); err != nil {
 		return err
@@ -97,7 +98,8 @@ func query[T any](ctx context.Context, e *Engine,
 	return question(ctx, e.ledger)
 }
 
-// ClickHouseAlarms reports that ClickHouse accepts no events, or that the analyzer lacks its history.
+// ClickHouseAlarms returns an alarm if ClickHouse is not accepting events, or if the analyzer has not been able to read
+// its history from there.
 func (e *Engine) ClickHouseAlarms() (all []entropy.Alarm) {
 	analyzer, missing := "", ""
 	if e.watch != nil {

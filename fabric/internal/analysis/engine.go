@@ -31,7 +31,8 @@ type Config struct {
 	Logger  *slog.Logger
 	// Barrier returns once the standby of a pair has everything that was written.
 	Barrier func(context.Context) error
-	// MayRemove reports whether the clock can be trusted to remove data by age.
+	// MayRemove reports whether the wall clock is trusted, so that expired data may be deleted. Its argument names that
+	// data for the log.
 	MayRemove func(what string) bool
 
 	Normalize        ingest.Config
@@ -62,8 +63,8 @@ type Engine struct {
 	healsByDefault bool // false if RemediesOptIn is set or the journal was created before remedies existed
 }
 
-// Open subscribes to the journal's commits and opens the ledger. Call it before anything is appended. It must also
-// precede the actors' start: converting the ledger may take minutes, and leases would expire.
+// Open subscribes to the journal's commits and opens the ledger. Call it before anything is appended. Also call it
+// before the actors start: migrating the ledger after an upgrade may take minutes, during which leases would expire.
 func Open(ctx context.Context, conf Config) (e *Engine, err error) {
 	e = &Engine{conf: conf, journal: conf.Journal, log: conf.Logger}
 	if e.healsByDefault, err = e.journal.RemediesByDefault(ctx); err != nil {
@@ -97,7 +98,7 @@ func (e *Engine) Connect(ctx context.Context, system *actors.System, b *bus.Bus)
 	return err
 }
 
-// Run follows and prunes the ledger until ctx ends.
+// Run runs the ledger's consumers and prunes the ledger, until ctx ends.
 func (e *Engine) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, run := range []func(context.Context){e.healer.Run, e.runRules, e.publishFindings, e.runMirror, e.runPrune, e.summarizeLedger} {
@@ -142,5 +143,5 @@ func (e *Engine) AddMetrics(conf *telemetry.Config) {
 	}
 }
 
-// Healer returns the part that finds stuck jobs.
+// Healer returns the component that detects faulty workers and stuck jobs.
 func (e *Engine) Healer() *healing.Healer { return e.healer }

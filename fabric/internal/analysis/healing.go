@@ -13,13 +13,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
-// remediesOn reports whether remedies are enabled, either by the policy or by default.
+// remediesOn reports whether automatic remedies, such as quarantining a failing worker, are enabled by the policy or by
+// default.
 func (e *Engine) remediesOn() bool {
 	p, _ := e.system.Policy(context.Background()) // reads memory and cannot fail
 	return p.Remedies == entropy.RemediesOn || p.Remedies == "" && e.healsByDefault
 }
 
-// Remedies returns the value of Status.Remedies.
+// Remedies returns the value of Status.Remedies: whether fixes for faulty workers and stuck jobs are applied
+// automatically, only suggested, or off.
 func (e *Engine) Remedies() string {
 	switch {
 	case e.watch == nil || e.reflex == nil || !e.reflex.HasRemedies():
@@ -33,13 +35,14 @@ func (e *Engine) Remedies() string {
 // Brakes returns the current brakes, with which the scheduler holds jobs back from failing workers.
 func (e *Engine) Brakes() *brake.Set { return e.healer.Brakes() }
 
-// Resumed lifts the brakes of a worker or GPU that a person has resumed.
+// Resumed stops throttling jobs on a worker or GPU, because a user has put it back into service.
 func (e *Engine) Resumed(w entropy.WorkerID, gpu *entropy.Device) { e.healer.Release(w, gpu) }
 
 // maxStuckAlarms limits how many stuck jobs the status lists.
 const maxStuckAlarms = 10
 
-// HealingAlarms returns the open alarms and the remedies in force that the caller may see.
+// HealingAlarms returns the alarms about faulty workers and stuck jobs, and one for each restriction on a worker, such
+// as a quarantine. It includes only those that the caller may see.
 func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 	workers, _ := e.system.Workers(ctx) // reads memory and cannot fail
 	open := e.healer.Alarms(entropy.PrincipalFrom(ctx).Within())
@@ -52,7 +55,7 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 			}); i >= 0 {
 				alarm.Hint = open[i].Advice
 			}
-			if w.State != entropy.WorkerLeft || alarm.Hint != "" { // the lost jobs still matter while the worker is away for repair
+			if w.State != entropy.WorkerLeft || alarm.Hint != "" { // advice about a worker's jobs still matters after it has left
 				all = append(all, alarm)
 			}
 		}
@@ -71,10 +74,10 @@ func (e *Engine) HealingAlarms(ctx context.Context) (all []entropy.Alarm) {
 	return all
 }
 
-// remedies maps an alarm's channel to the kind of worker restriction that remedies it.
+// remedies maps the type of an alarm (its channel) to the worker restriction that is applied in response.
 var remedies = map[string]entropy.RestrictionKind{entropy.ChannelFailing: entropy.RestrictQuarantined, entropy.ChannelSlow: entropy.RestrictSlow}
 
-// unremedied returns the open alarms about a worker that have no remedy in force.
+// unremedied returns the open, unmuted alarms about w for which w has not been quarantined or marked slow.
 func unremedied(w *entropy.WorkerInfo, open []peers.Alarm) (all []peers.Alarm) {
 	for _, a := range open {
 		if a.Worker == w.ID && !a.Muted && a.Channel != entropy.ChannelStuck && w.Restricted(remedies[a.Channel], a.Tenant) == nil {
@@ -88,7 +91,8 @@ func describe(a peers.Alarm) string {
 	return fmt.Sprintf("%s for tenant %s: %s", a.Channel, a.Tenant, a.Why)
 }
 
-// Workers wraps the method of [entropy.Service], and adds the alarms that have no active remedy.
+// Workers is like [entropy.Service.Workers], but adds to each worker the open alarms that have not led to a
+// restriction, such as a quarantine.
 func (e *Engine) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
 	workers, err := e.system.Workers(ctx)
 	open := e.healer.Alarms(entropy.PrincipalFrom(ctx).Within())
@@ -100,19 +104,20 @@ func (e *Engine) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
 	return workers, err
 }
 
-// Job wraps the method of [entropy.Service], and adds the job's estimated times.
+// Job is like [entropy.Service.Job], but adds the job's estimated times.
 func (e *Engine) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	j, err := e.system.Job(ctx, id)
 	return e.healer.WithExpected(ctx, j, true), err
 }
 
-// Listed adds the estimated duration and end to the n-th job of a list. For the first few jobs, it waits for their
-// earlier runs to be loaded; the others get an estimate only if those runs are in memory.
+// Listed adds the estimated duration and end time to j, which is at index n in a job list. Estimates are based on
+// earlier runs of the job. For the first ten jobs, Listed waits for those runs to be loaded. The others get an estimate
+// only if their runs are already in memory.
 func (e *Engine) Listed(ctx context.Context, j *entropy.Job, n int) *entropy.Job {
 	return e.healer.WithExpected(ctx, j, n < 10)
 }
 
-// Explain wraps the method of [entropy.Service]. It adds the estimated times, and reports if the job is stuck.
+// Explain is like [entropy.Service.Explain], but adds the estimated times, and reports if the job is stuck.
 func (e *Engine) Explain(ctx context.Context, id entropy.JobID) (entropy.Explanation, error) {
 	x, err := e.system.Explain(ctx, id)
 	if err != nil || x.State == entropy.Canceled {
@@ -143,8 +148,8 @@ func (e *Engine) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	return x, nil
 }
 
-// doubts returns a note for each open alarm that the job's worker finishes jobs suspiciously fast, which casts doubt on
-// the job's success.
+// doubts returns warnings for a successful job whose worker has an open alarm for finishing jobs suspiciously fast.
+// Such a job may not have done its work.
 func (e *Engine) doubts(j *entropy.Job) (notes []string) {
 	t := j.LastAttempt()
 	for _, a := range e.healer.Alarms(j.TenantName()) {

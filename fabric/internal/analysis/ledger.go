@@ -79,7 +79,7 @@ func MoveAside(path string) (aside string, err error) {
 	return aside, nil
 }
 
-// DamageAlarms reports the ledgers that were set aside, until a person removes them.
+// DamageAlarms returns an alarm for each damaged ledger file that [MoveAside] has renamed, until a user deletes the file.
 func (e *Engine) DamageAlarms() (all []entropy.Alarm) {
 	files, _ := filepath.Glob(filepath.Join(e.conf.Dir, LedgerFile+asideMark+"*Z")) // the pattern is valid
 	for _, file := range files {

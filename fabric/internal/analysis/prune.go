@@ -17,13 +17,14 @@ const (
 	pruneEvery       = time.Hour
 )
 
-// The analyzer's history is updated once it is summarizeRows behind the ledger, because startup must read those rows.
+// The ledger stores a summary of its rows for the analyzer. The summary is updated once it is summarizeRows rows
+// behind, because at startup the analyzer must read all rows that the summary lacks.
 const (
 	summarizeRows     = 200_000
 	summarizeInterval = 10 * time.Second
 )
 
-// summarizeLedger keeps the analyzer's history close to the newest row, until ctx ends.
+// summarizeLedger periodically adds new ledger rows to the summary that the analyzer loads at startup, until ctx ends.
 func (e *Engine) summarizeLedger(ctx context.Context) {
 	for pause := summarizeInterval; e.watch != nil && retry.Sleep(ctx, pause) == nil; {
 		pause = summarizeInterval
@@ -71,7 +72,8 @@ func (e *Engine) PruneLedger(ctx context.Context, now time.Time) {
 	}
 }
 
-// Consumed returns the journal sequence number up to which all consumers have read the ledger.
+// Consumed returns the sequence number of the last journal event that both the analyzer and the ClickHouse mirror have
+// read from the ledger. The journal may be pruned up to that event.
 func (e *Engine) Consumed(ctx context.Context) (uint64, error) {
 	mirror := ""
 	if e.mirror != nil {
@@ -80,7 +82,7 @@ func (e *Engine) Consumed(ctx context.Context) (uint64, error) {
 	return e.ledger.Owes(ctx, live.CursorName, mirror)
 }
 
-// Summarize brings the analyzer's history up to the newest row.
+// Summarize adds all new ledger rows to the summary that the analyzer loads at startup.
 func (e *Engine) Summarize(ctx context.Context) error {
 	if e.watch == nil {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// StateFile is the file in the data directory that keeps the brakes over a restart. It exists only while there is evidence to keep.
+// StateFile is the file in the data directory that preserves brakes across a restart. A brake throttles jobs on a worker where
+// they keep failing. The file holds the observations that justify the brakes and remedies, and is removed when there are none.
 const StateFile = "brakes.json"
 
 type stateFile struct {
@@ -22,13 +23,15 @@ type stateFile struct {
 	failing bool
 }
 
-// Brakes returns the brakes as of the newest commit. It does not block.
+// Brakes returns the current brakes, which throttle jobs on workers where they keep failing. The result reflects the
+// journal's newest commit. Brakes does not block.
 func (h *Healer) Brakes() *brake.Set { return h.brakes.Load() }
 
 // publish makes the monitor's current brakes available to [Healer.Brakes]. The caller holds h.mu.
 func (h *Healer) publish() { h.brakes.Store(h.monitor.Brakes()) }
 
-// Release lifts the brakes of a worker that a person has resumed, or only those of gpu if that is not nil.
+// Release stops throttling jobs on a worker that a user has put back into service. If gpu is not nil, it does so only
+// for that GPU.
 func (h *Healer) Release(w entropy.WorkerID, gpu *entropy.Device) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 )
 
-// Commands lists the action commands that apply remedies. Each refuses to act without an open alarm.
+// Commands lists the action commands that deal with a faulty worker or a stuck job. Each refuses to act unless there is
+// an open alarm about that worker or job.
 var Commands = []string{entropy.CommandMarkSlow, entropy.CommandQuarantineForTenant, entropy.CommandRestartStuck}
 
 // Register registers the handlers of [Commands] with an executor.

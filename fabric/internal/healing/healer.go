@@ -1,6 +1,6 @@
-// Package healing runs the peer comparison of package peers in a control plane. It passes the journal's commits to the
-// comparison, records the resulting alarms in the ledger, where the rules find them, and executes the remedies that the
-// rules request.
+// Package healing finds and treats faulty workers and stuck jobs in a control plane. It passes the journal's commits to
+// package peers, which compares each worker or job with similar ones. It records the resulting alarms in the ledger,
+// where the rules find them. It then executes the remedies that the rules request, such as quarantining a worker.
 package healing
 
 import (
@@ -32,9 +32,10 @@ type Config struct {
 	System System
 	Ledger live.Ledger
 	// Analyzer reports which alarms are muted. Nil means that the analyzer is off. No alarms are raised then, but
-	// trials of restricted workers continue and job durations are still learned.
+	// restricted workers still get trial jobs to test their recovery, and job durations are still learned.
 	Analyzer *live.Watcher
-	// Remedies reports whether remedies are enabled. The same setting enables the brakes.
+	// Remedies reports whether remedies, such as quarantines, are applied automatically. The same setting enables the
+	// brakes, which throttle jobs on a worker where they keep failing.
 	Remedies func() bool
 	Logger   *slog.Logger
 }
@@ -46,7 +47,7 @@ type Healer struct {
 	journal *journal.Journal
 	wake    chan struct{}
 	ready   chan struct{} // closed when the alarms from before the start are restored
-	remedy  sync.Mutex    // held from a guard's check until its remedy is durable
+	remedy  sync.Mutex    // held from the safety checks for a worker restriction until it is journaled
 
 	mu      sync.Mutex
 	monitor *peers.Monitor
@@ -62,7 +63,8 @@ type Healer struct {
 
 const (
 	tickInterval = 500 * time.Millisecond
-	// startGrace is how long after startup no job is reported as stuck, because its worker may still be delivering its result.
+	// startGrace delays stuck-job detection after startup. A job that looks stuck may have ended during the downtime,
+	// with its worker still delivering the result.
 	startGrace = 30 * time.Second
 	// alarmMemory is how far back the ledger is searched for open alarms.
 	alarmMemory   = 90 * 24 * time.Hour
@@ -71,8 +73,8 @@ const (
 )
 
 // Open returns a healer that follows a journal. Call it before anything is appended, and then [Healer.Connect]. The
-// healer must subscribe to the journal before the scheduler does, so that a brake is in place before the slot of a
-// failed job is filled again.
+// healer must subscribe to the journal before the scheduler does, so that it can throttle a failing worker before the
+// scheduler gives that worker another job.
 func Open(ctx context.Context, j *journal.Journal, file string, log *slog.Logger) (*Healer, error) {
 	h := &Healer{journal: j, monitor: peers.New(), wake: make(chan struct{}, 1), ready: make(chan struct{}), applied: make(map[string]int)}
 	h.monitor.RequireHeartbeats()
@@ -130,7 +132,7 @@ func (h *Healer) follow(batch []entropy.Change) {
 	}
 }
 
-// Run applies the decisions of the peer comparison until ctx ends.
+// Run records the alarms of the [peers.Monitor] and applies its other decisions, until ctx ends.
 func (h *Healer) Run(ctx context.Context) {
 	resumed := h.restore(ctx)
 	close(h.ready)
@@ -196,7 +198,8 @@ func (h *Healer) restore(ctx context.Context) time.Time {
 	return now
 }
 
-// followMutes tells the comparison which of its alarms are muted. A busy analyzer is asked again at the next tick.
+// followMutes asks the analyzer which of the monitor's open alarms are muted, and tells the monitor. If the analyzer is
+// too busy to answer, the next tick tries again.
 func (h *Healer) followMutes(ctx context.Context) {
 	now := time.Now()
 	h.mu.Lock()
@@ -214,7 +217,8 @@ func (h *Healer) followMutes(ctx context.Context) {
 	}
 }
 
-// Adopt ends the alarms about an entity's step, and lifts their remedies.
+// Adopt accepts the current behavior of a worker or job as normal, at a user's request. It ends the alarms with the
+// given entity and step, and lifts the restrictions that they caused.
 func (h *Healer) Adopt(ctx context.Context, entity, step string) error {
 	select {
 	case <-h.ready:
@@ -231,7 +235,7 @@ func (h *Healer) Adopt(ctx context.Context, entity, step string) error {
 	return nil
 }
 
-// recall loads the earlier job runs that the peer comparison has requested.
+// recall loads earlier successful runs of the jobs that the monitor asks for, so that it can learn their usual duration.
 func (h *Healer) recall(ctx context.Context) {
 	h.mu.Lock()
 	wanted := h.monitor.Wanted(recallBatch)
@@ -305,7 +309,8 @@ func (h *Healer) record(ctx context.Context, events []entropy.Event) {
 	}
 }
 
-// Alarms returns the open alarms and recent brakes of a tenant, or of all tenants for "".
+// Alarms returns the open alarms of a tenant, or of all tenants for "". It adds an entry for each recent brake (the
+// throttling of jobs on a worker where they keep failing) that has raised no alarm.
 func (h *Healer) Alarms(tenant string) (alarms []peers.Alarm) {
 	if h.conf.Analyzer == nil {
 		return nil
@@ -320,7 +325,7 @@ func (h *Healer) Alarms(tenant string) (alarms []peers.Alarm) {
 	return alarms
 }
 
-// Stuck returns the evidence that a running job is stuck, or "".
+// Stuck explains why a running job seems stuck. It returns "" if the job does not.
 func (h *Healer) Stuck(id entropy.JobID) string {
 	if h.conf.Analyzer == nil {
 		return ""

@@ -5,7 +5,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
-// Observe records what heartbeats have shown of a running attempt.
+// Observe records a running attempt's progress, as seen in its workers' heartbeats, for stuck-job detection.
 func (h *Healer) Observe(job entropy.JobID, id entropy.AssignmentID, o peers.Observation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// mergeThreshold is the threshold for merging. Consecutive attempts are merged into one stint (a bar on the timeline)
-	// if they and the gaps between them are shorter than this.
+	// Consecutive attempts are merged into one stint (a bar on the timeline) if they and the gaps between them are
+	// shorter than mergeThreshold.
 	mergeThreshold = time.Minute
 	// maxStints limits the total number of stints. Beyond it the oldest are dropped, which shortens the period
 	// that the history covers.
@@ -47,7 +47,7 @@ type Keeper struct {
 
 type worker struct {
 	lanes [][]*stint
-	busy  int // number of leading lanes known to be running a job
+	busy  int // lanes[:busy], the first rows of the timeline, are known to have a running job
 	away  []entropy.Absence
 	boot  string
 
@@ -193,7 +193,7 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 	}
 }
 
-// free reports whether a lane was idle at the given time.
+// free reports whether all bars in a lane (a row of a worker's timeline) had ended by the given time.
 func free(lane []*stint, at time.Time) bool {
 	return len(lane) == 0 || lane[len(lane)-1].To != nil && !lane[len(lane)-1].To.After(at)
 }
@@ -235,7 +235,7 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 	}
 }
 
-// mergeable reports whether two consecutive stints of a lane can be merged.
+// mergeable reports whether s and the bar p before it, in the same row of a timeline, can be shown as one bar.
 func mergeable(p, s *stint) bool {
 	return p.Tenant == s.Tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 &&
 		s.To.Sub(s.From) < mergeThreshold && p.To.Sub(p.start) < mergeThreshold && s.From.Sub(*p.To) < mergeThreshold
@@ -282,7 +282,8 @@ func (k *Keeper) worker(e *entropy.Worker) {
 	w.boot = e.BootID
 }
 
-// forget drops the entries that ended before the given time. While too many remain, it halves the period covered.
+// forget drops the entries that ended before the given time. If too many remain, it repeatedly drops the older half of
+// the remaining period.
 func (k *Keeper) forget(before time.Time) {
 	for range 8 {
 		k.count = 0

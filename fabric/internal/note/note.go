@@ -1,5 +1,5 @@
 // Package note reads and writes small JSON files in a data directory, such as the results of the last backup and the
-// last prune. If a note is missing, the task that it records is run again.
+// last prune. A missing file is not an error.
 package note
 
 import (

@@ -29,7 +29,8 @@ const (
 
 func (n *Notifier) wantsAlarms() bool { return len(n.incidents) > 0 }
 
-// placeCursor starts a new cursor at the end of the ledger. It drops the cursor if no target receives alarms.
+// placeCursor sets the position from which the notifier reads the ledger. On first use that is the end, so that old
+// alarms are not sent. If no target receives alarms, it deletes the saved position.
 func (n *Notifier) placeCursor(ctx context.Context) error {
 	if !n.wantsAlarms() {
 		return n.conf.Ledger.Forget(ctx, cursor)
@@ -61,9 +62,9 @@ func (n *Notifier) followAlarms(ctx context.Context) {
 	}
 }
 
-// sendStatus sends each alarm of a status once a day, except those that followAlarms sends. The alarm that a
-// failover would not work is also sent whenever it recurs, so that a brief problem cannot mask a later one.
-// So is the fault of a worker or GPU that recurs with another reason.
+// sendStatus sends each alarm in status once a day, except those that followAlarms sends. Two kinds can be sent more
+// often. The alarm that a failover would not work is sent whenever it recurs, so that a brief problem cannot mask a
+// later one. The fault of a worker or GPU is sent again if it recurs with a different reason.
 func (n *Notifier) sendStatus(ctx context.Context, status *entropy.Status, now time.Time) (err error) {
 	day := now.UTC().Format(time.DateOnly)
 	if status.Failover != nil && status.Failover.Ready {

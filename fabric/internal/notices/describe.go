@@ -15,11 +15,12 @@ import (
 
 // Time windows for grouping alarms into incidents.
 const (
-	// sameFault is how long further alarms of one kind and subject join an open incident. A later alarm opens a new incident.
+	// sameFault is how long an open incident absorbs repeats of its alarm, meaning alarms of the same kind and subject.
+	// A later repeat opens a new incident.
 	sameFault = 24 * time.Hour
-	// sameSubject is how long alarms of other kinds about the same subject join an open incident.
+	// sameSubject is how long an open incident absorbs other kinds of alarms about the same subject.
 	sameSubject = 10 * time.Minute
-	// attributionWindow is how long after the fault of a worker all anomalies of jobs are attributed to it.
+	// attributionWindow is the period after a worker's fault in which all job anomalies are added to that fault's incident.
 	attributionWindow = 5 * time.Minute
 	// groupWait is how long a job anomaly is held back, in case an alarm that identifies its cause follows.
 	groupWait = time.Minute
@@ -29,10 +30,10 @@ const (
 	topicJobs = "jobs" // any anomaly of Entropy's own jobs and workers
 )
 
-// topicOn returns the incident topic that groups the anomalies of a worker and of the jobs running on it.
+// topicOn returns the key that groups the anomalies of a worker, and of the jobs running on it, into one incident.
 func topicOn(worker string) string { return "on " + worker }
 
-// topicFit returns the incident topic that groups the status alarms about a worker.
+// topicFit returns the key that groups alarms about a worker's fitness to run jobs into one incident.
 func topicFit(worker string) string { return "fit " + worker }
 
 // alarm is a message for the notification targets that subscribe to alarms.
@@ -45,9 +46,9 @@ type alarm struct {
 	text   string
 	fields map[string]any // additional fields of the message
 
-	rule    incident.Rule // without an ID, the alarm is sent alone unless an incident covers it
+	rule    incident.Rule // how to group the alarm; without an ID, it is sent only if it matches no open incident
 	subject string        // describes the problem when it is resolved, as in "worker w was failing"
-	outcome string        // if set, this ends the alarm with the rule's ID
+	outcome string        // if set, this value ends the earlier alarm with the same rule.ID, and says how
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
 }
 
@@ -65,7 +66,7 @@ func (a *alarm) budget() string {
 	return "workers and the cluster"
 }
 
-// described lists the types of the events that describe reads.
+// described lists the event types that the describe function converts to alarms.
 var described = []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerRestricted, entropy.WorkerResumed, entropy.FailoverCompleted}
 
 // describeRow returns the alarm for a ledger row that is processed at the given time. It returns nil if the row's
@@ -105,7 +106,7 @@ func describe(e *entropy.Event) *alarm {
 	return describeAnomaly(e, &d)
 }
 
-// aboutDelivery reports whether an entity's step is one of the notifier's own commands.
+// aboutDelivery reports whether an anomaly with this entity and step concerns the sending of notifications itself.
 func aboutDelivery(entity, step string) bool {
 	kind, command := entropy.SplitEntity(entity)
 	if kind == own.Executor {
@@ -114,7 +115,7 @@ func aboutDelivery(entity, step string) bool {
 	return (kind == own.Executor || kind == entropy.KindAction) && (command == CommandJob || command == CommandAlarm)
 }
 
-// peerID identifies an alarm of the peer comparison.
+// peerID returns the ID of an alarm about a faulty worker or stuck job, given the event that raises or ends the alarm.
 func peerID(e *entropy.Event) string {
 	return e.CorrelationID + e.Tags["channel"] + e.Tags["assignment"]
 }
@@ -146,7 +147,8 @@ func describeLoss(w *entropy.WorkerInfo) *alarm {
 			Covers: map[string]time.Duration{topic: sameFault, topicOn(string(w.ID)): sameFault, topicJobs: attributionWindow}}}
 }
 
-// anomalyTopic is shared by an anomaly and its repeats. An event that is late and then missing is one anomaly.
+// anomalyTopic returns the key that groups an anomaly and its repeats into one incident. An expected event that is
+// first reported as late and then as missing gets the same key both times.
 func anomalyTopic(e *entropy.Event, step, channel string) string {
 	if channel == analyzer.Late {
 		channel = analyzer.Missing
@@ -167,9 +169,9 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 		a.cause, a.former = r.ID, hourly
 	}
 	of, worker := entropy.SplitEntity(e.EntityID)
-	if d.Direction == "rare" { // every case that contains the rare step raises an anomaly
+	if d.Direction == "rare" { // group by step, because every event sequence with this rare step raises an anomaly
 		step, inCase := fmt.Sprintf("rare %q %q ", of, d.Step), "rare in "+e.CorrelationID
-		// A rare step is often harmless, so its incident groups only the steps that its message lists.
+		// A rare step is often harmless, so its incident must not hide other steps, except those that its message lists.
 		r.Topics, r.Covers = []string{step, inCase}, map[string]time.Duration{step: incident.MaxAge, inCase: groupWait}
 		r.ID, r.Wait, r.Hold = step+e.TS.UTC().Format(time.DateOnly), groupWait, incident.MaxAge
 		a.cause, a.text = r.ID, a.text+"; entropy surprise lists further cases with this step"
@@ -186,7 +188,7 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	return a
 }
 
-// outcomes describes how an anomaly can end.
+// outcomes maps each way in which an anomaly can end to its wording in a notification.
 var outcomes = map[string]string{analyzer.EndedNormal: "it is back to normal", analyzer.EndedAdopted: "it now counts as normal",
 	analyzer.EndedCame: "the event has arrived"}
 

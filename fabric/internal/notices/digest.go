@@ -15,9 +15,9 @@ import (
 
 const (
 	maxMail = 256 << 10 // bytes of a merged e-mail
-	// frameBytes is the room for the first and last line of a merged message.
+	// frameBytes is the space reserved for the header and footer of a message that merges several notifications.
 	frameBytes = 300
-	// stateRunning is the state under which a merged message counts the notices about running jobs.
+	// stateRunning labels warnings about running jobs when a merged message counts its jobs by state.
 	stateRunning = "running with a warning"
 )
 
@@ -32,8 +32,8 @@ func (m *mailboxes) limit(to address) int {
 	return notify.MaxText
 }
 
-// fitting returns how many of the leading letters fit into one merged message. A list of jobs may be truncated, but
-// every alarm is sent in full.
+// fitting returns how many of the queued notifications, from the first on, fit into one message of limit bytes. Job
+// notifications always fit, because their list can be truncated. Alarms must be sent in full.
 func fitting(letters []*letter, to address, limit int) int {
 	for i, l := range letters {
 		if limit -= len(l.summary) + 2; to.alarms && i > 0 && limit < frameBytes {
@@ -43,15 +43,15 @@ func fitting(letters []*letter, to address, limit int) int {
 	return len(letters)
 }
 
-// sendMerged sends letters as one message. The message's ID is derived from the letters' IDs, so a receiver
-// deduplicates it only against a message with the same letters.
+// sendMerged sends several notifications as one message. The message's ID is derived from all of their IDs, so a
+// receiver drops it as a duplicate only if it has seen exactly the same set before.
 func (m *mailboxes) sendMerged(ctx context.Context, to address, letters []*letter) (any, error) {
 	if len(letters) == 1 {
 		text, fields, err := letters[0].compose(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if m.targets[to.target].Merge { // push services count bytes
+		if m.targets[to.target].Merge { // such a webhook may be a push service, which limits messages in bytes
 			text = shorten(text, m.limit(to))
 		}
 		return m.send(ctx, letters[0].task, to, text, fields)

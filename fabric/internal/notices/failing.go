@@ -15,8 +15,8 @@ import (
 // failingAfter is how long a target must fail before the status reports it.
 const failingAfter = 20 * time.Second
 
-// failures remembers the targets whose messages are being retried. A message that fails permanently becomes a dead
-// letter instead.
+// failures tracks the notification targets to which sends are failing and being retried. It does not track permanent
+// failures, because those messages become dead letters.
 type failures struct {
 	mu       sync.Mutex
 	byTarget map[string]failure
@@ -41,11 +41,11 @@ func (f *failures) note(target string, began, ended time.Time, err error) {
 	f.byTarget[target] = failure{began, ended, err}
 }
 
-// current reports whether a retry may still be pending.
+// current reports whether the failure is so recent that a retry of the send may still be pending.
 func (f failure) current(now time.Time) bool { return now.Sub(f.last) < 2*delivery.Retry.Cap.D() }
 
-// Alarms reports the targets that the caller may use and that keep failing. Only an admin sees the error, which may
-// reveal a recipient.
+// Alarms returns an alarm for each notification target that keeps failing, among those that the caller may use. A
+// caller who is confined to a tenant does not see the error text, which may reveal a recipient.
 func (n *Notifier) Alarms(ctx context.Context) (all []entropy.Alarm) {
 	n.failing.mu.Lock()
 	defer n.failing.mu.Unlock()

@@ -14,12 +14,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// maxListed is the maximum number of an incident's additional alarms that one message lists.
+// maxListed limits how many alarms a message about an incident lists in addition to the first one.
 const maxListed = 8
 
-// alarm adds an alarm, which may be nil, to the incidents of each target, or requests a separate message if it belongs
-// to no incident. A target that is limited to some tenants gets no alarm about the whole cluster, which may mention
-// other tenants' jobs.
+// alarm passes an alarm to each notification target, and does nothing if it is nil. Related alarms are grouped into
+// incidents, which sendIncidents reports later. An alarm that belongs to no incident gets its own message at once. A
+// target that is limited to some tenants gets no cluster-wide alarms, because they may mention other tenants' jobs.
 func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
@@ -69,7 +69,8 @@ func (n *Notifier) noteBrake(brake entropy.Alarm, now time.Time) {
 	}
 }
 
-// mutedLosses returns the lost workers that are muted. While the analyzer is busy, the previous result is reused.
+// mutedLosses reports for each lost worker whether its alarms are muted. If the analyzer is too busy to answer, the
+// previous result is reused.
 func (n *Notifier) mutedLosses(ctx context.Context, workers []entropy.WorkerInfo) map[entropy.WorkerID]bool {
 	var lost []string
 	muted := make(map[entropy.WorkerID]bool)
@@ -145,8 +146,8 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// settleJob ends the incident of a stuck job that has ended. It reports whether the target needs no message about
-// that, because it is already notified of the job's end.
+// settleJob lets an incident about a stuck job end, if that job has ended. It reports whether to skip the "resolved"
+// message, because the target is notified of the job's end anyway or the job no longer exists.
 func (n *Notifier) settleJob(ctx context.Context, target string, x *incident.Incident[*alarm]) bool {
 	id, ok := x.Alarms[0].Value.fields["job_id"].(string)
 	if !ok {
@@ -181,8 +182,8 @@ func subjects(x *incident.Incident[*alarm], keep func(*incident.Alarm[*alarm]) b
 	return human.Some(slices.Sorted(maps.Keys(all)), maxListed)
 }
 
-// resolution returns the message about the end of an incident, or nil if all its alarms were momentary. The message
-// lists each distinct outcome, because the target was notified only of the first alarm.
+// resolution returns the message about the end of an incident, or nil if all its alarms were one-off events, which have
+// no end to report. The message lists each distinct outcome, because the target was notified only of the first alarm.
 func resolution(x *incident.Incident[*alarm]) *alarm {
 	m, word := *x.Alarms[0].Value, "Resolved"
 	var tenants, outcomes []string
@@ -251,8 +252,8 @@ func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 	}
 }
 
-// restoreAlarm replays a past alarm into each target's incidents. Unless news is true, the alarm opens a new incident
-// only for the targets that were already notified of it.
+// restoreAlarm replays a past alarm into each target's incidents. Unless the "news" argument is true, the alarm opens a
+// new incident only for the targets that were already notified of it.
 func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, news bool) {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()

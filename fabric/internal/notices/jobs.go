@@ -16,16 +16,17 @@ import (
 const (
 	// gather is how long to wait before checking an array, so that members that end close together cause only one check.
 	gather = 200 * time.Millisecond
-	// saveInterval is how often the progress is saved, and a failed request repeated.
+	// saveInterval is how often the notifier saves the time up to which it has handled ended jobs, and retries failed requests.
 	saveInterval = 5 * time.Second
-	// overlap is the margin for jobs that are committed out of timestamp order.
+	// overlap is how far before the saved time the scan at startup begins, because jobs can be committed out of
+	// timestamp order.
 	overlap = time.Minute
 	// lookBack is how far back to scan at startup if no progress is saved, as after a restore or failover.
 	lookBack = 24 * time.Hour
 )
 
-// reported returns the ID to check for a notification: that of j, or of its array. It returns "" if j is
-// unfinished or requests no notification.
+// reported returns the ID of the job or array for which a notification may be due now that j has ended. For an array
+// member, that is the array. It returns "" if j is unfinished or requests no notification.
 func reported(j *entropy.Job) entropy.JobID {
 	switch {
 	case j.Spec.Notify == "" || !j.State.Terminal():
@@ -107,7 +108,8 @@ func (n *Notifier) catchUp(ctx context.Context) error {
 	})
 }
 
-// reportDue requests the messages that are due. If all were requested, it may save the progress.
+// reportDue requests notifications for the jobs in n.due. If that succeeds and save is true, it updates the timestamp
+// in n.file as needed, so that a restart need not scan those jobs again.
 func (n *Notifier) reportDue(ctx context.Context, save bool) (err error) {
 	began := time.Now()
 	n.mu.Lock()

@@ -16,7 +16,8 @@ const (
 	maxWaiting = 100_000
 	// targetSlots is the maximum number of concurrent sends to one target.
 	targetSlots = 8
-	// The pause before a merged message quadruples while the burst lasts.
+	// Queued notifications are collected during a pause and then sent as one message. The pause starts at firstPause
+	// and quadruples, up to longestPause, while more keep arriving.
 	firstPause   = 3 * time.Second
 	longestPause = time.Minute
 )
@@ -41,8 +42,8 @@ type address struct {
 	alarms    bool
 }
 
-// mailboxes queues the messages of each target separately, so that one which does not answer delays no other.
-// Each message remains an action of its own, and gets the result of the merged message that it was part of.
+// mailboxes queues notifications separately for each target, so that an unresponsive target does not delay the others. Several
+// notifications may be merged into one message. Each is still a separate action, and gets that message's result.
 type mailboxes struct {
 	ctx     context.Context // ends with the notifier
 	targets map[string]notify.Target
@@ -54,7 +55,7 @@ type mailboxes struct {
 	waiting map[address][]*letter    // an address has an entry while its drain goroutine runs
 }
 
-// post blocks until a letter has been sent, or has failed.
+// post queues a notification, and blocks until it has been sent or has failed.
 func (m *mailboxes) post(ctx context.Context, to address, l *letter) (any, error) {
 	l.withdrawn, l.done = ctx.Done(), make(chan struct{})
 	m.mu.Lock()
@@ -119,7 +120,8 @@ func (m *mailboxes) deliver(ctx context.Context, slots chan struct{}, to address
 	}
 }
 
-// dropWithdrawn fails a letter whose attempt has ended while it waited, and reports whether it did.
+// dropWithdrawn fails a queued notification if the action attempt that queued it has ended, for example by
+// cancellation. It reports whether it did.
 func (m *mailboxes) dropWithdrawn(ctx context.Context, l *letter) bool {
 	select {
 	case <-l.withdrawn:

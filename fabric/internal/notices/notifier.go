@@ -35,7 +35,8 @@ const (
 // Commands lists the action commands that send notifications.
 var Commands = []string{CommandAlarm, CommandJob}
 
-// principal is the identity that requests notifications. It is not a producer, so no token can impersonate it.
+// principal is the identity that requests notifications. It does not have the producer role, because a producer token
+// could then take the same name and impersonate it.
 var principal = entropy.Principal{Role: entropy.RoleAdmin, Name: "notifier"}
 
 // Ledger is the subset of the ledger that a [Notifier] uses.
@@ -52,7 +53,8 @@ type Config struct {
 	Ready func() error
 	// Secrets returns the values of the secrets that a job was given, and false if some are unknown.
 	Secrets func(j *entropy.Job) (values []string, complete bool)
-	// Muted reports whether a mute covers each entity now. It omits those for which that is unknown. It may be nil.
+	// Muted reports for each entity whether its alarms are currently muted. It omits entities for which that is
+	// unknown. Muted may be nil.
 	Muted  func(ctx context.Context, entities []string) map[string]bool
 	Logger *slog.Logger
 }
@@ -72,7 +74,7 @@ type Notifier struct {
 
 	resave  time.Time                   // when to save the progress once more, so that a restart rescans no job; owned by Run
 	readyAt time.Time                   // when a failover was last seen to be ready; owned by pollAlarms
-	faults  map[string]string           // the first reason of each open fault, by alarm; owned by pollAlarms
+	faults  map[string]string           // first reason given for each open worker or GPU fault, by alarm key; owned by pollAlarms
 	lost    map[string]entropy.WorkerID // the lost workers, by alarm; owned by pollAlarms
 	muted   map[entropy.WorkerID]bool   // the lost workers whose alarms wait for the end of a mute
 
@@ -82,7 +84,7 @@ type Notifier struct {
 
 	alarming  sync.Mutex
 	incidents map[string]*incident.Tracker[*alarm] // for each target that takes alarms
-	recent    map[string][]time.Time               // by target and budget: the alarms of the last hour
+	recent    map[string][]time.Time               // send times of the last hour's alarms, by target and category
 }
 
 // Open returns a notifier that follows a journal; settings may be nil. The notifier saves its progress in file. Call
@@ -148,8 +150,8 @@ func (n *Notifier) Register(to executor.Registry) {
 		builtin.Args("sends an alarm to a target", "to* string the target", "text* string", "fields object for a webhook"))
 }
 
-// Check returns CodeInvalid unless a spec names a target that its tenant may use, or an e-mail
-// address that such a target reaches.
+// Check validates spec.Notify. It must name a target that the job's tenant may use, or an e-mail address to which such
+// a target may send. Otherwise Check returns CodeInvalid.
 func (n *Notifier) Check(ctx context.Context, spec *entropy.JobSpec) error {
 	_, err := n.targetOf(ctx, spec)
 	return err
@@ -220,7 +222,7 @@ func (n *Notifier) Run(ctx context.Context) {
 var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 24 * 3600, Heartbeat: 120,
 	Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
 
-// message is the request for one message.
+// message describes the action that sends one notification.
 type message struct {
 	command, cause string // together they identify the message
 	entity, tenant string

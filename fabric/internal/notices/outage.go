@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// outage is a period in which the control plane can record nothing, as when a pair without a witness has lost its
-// standby. It cannot record an action either, so the alarm about an outage is sent directly.
+// outage is a period in which the control plane cannot write to its journal, as when a pair without a witness has lost
+// its standby. Notifications are normally journaled as actions, so the alarm about an outage must be sent directly.
 type outage struct {
 	id   string          // "" while there is no outage
 	told map[string]bool // the targets that have been notified

@@ -38,8 +38,8 @@ func (n *Notifier) Tell(ctx context.Context, j *entropy.Job, notice entropy.JobN
 // noticeQuiet is the kind of the notice about a running job that shows no activity.
 const noticeQuiet = "quiet"
 
-// knowsOfHang reports whether a target was told that a job is quiet, and the job has done nothing since. A "stuck"
-// notification would then be redundant, unless the job is set to restart when stuck.
+// knowsOfHang reports whether a target was told that a job shows no activity, and the job has done nothing since. A
+// "stuck" notification would then be redundant, unless the job is set to restart when stuck.
 func (n *Notifier) knowsOfHang(ctx context.Context, target string, id entropy.JobID, now time.Time) bool {
 	j, err := n.conf.Service.Job(ctx, id)
 	if err != nil || j.Spec.Notify != target || j.Spec.RestartStuck || j.Lease == nil || j.Activity == nil || j.Activity.Total == nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// A message quotes the last tailLines lines of each stream, cut to tailRunes. They are taken from its last tailBytes.
+// A notification quotes the end of a job's stdout and stderr. It reads the last tailBytes bytes of each, and keeps at
+// most tailLines lines and tailRunes characters.
 const (
 	tailLines = 10
 	tailRunes = 1200
@@ -121,7 +122,8 @@ func headline(j *entropy.Job) string {
 	return "Job " + name + " " + verb
 }
 
-// details returns the cause and the last output of a job, and adds them to fields.
+// details returns the message lines with a job's cause of failure, its worker and its last output. It also stores those
+// values in the fields map.
 func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[string]any) (lines []string) {
 	secrets, complete := n.secretsOf(j)
 	if j.State != entropy.Succeeded {

@@ -36,7 +36,8 @@ type Note struct {
 }
 
 const (
-	// listenFor is how long the first start listens for the old partner, which dials twice a second.
+	// listenFor is how long the first start after a restore listens for a connection from the old pair's other control
+	// plane. If that one is running, it dials twice a second.
 	listenFor     = 2 * time.Second
 	probeInterval = time.Second
 	// strangerInterval is the probe interval for an address that another program, such as the restored control
@@ -44,7 +45,7 @@ const (
 	strangerInterval = time.Minute
 )
 
-// anonymous returns a fixed, publicly known key for opening and accepting links. The key grants no rights.
+// anonymous returns a fixed, publicly known key for the handshake with the old control planes. The key grants no rights.
 func anonymous() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)) }
 
 // Describe returns the description of a pair for a backup: KEY@HOST:PORT for each control plane, separated by spaces.
@@ -105,8 +106,8 @@ func (n *Note) find(ctx context.Context, repeat bool) (found string) {
 	return found
 }
 
-// caller listens briefly on address, and returns the host of an old control plane that dials it, or "". If the
-// note lists no control planes, any link counts, including one from a witness.
+// caller listens briefly on address, and returns the host of an old control plane that dials it, or "". If the note lists no
+// control planes, any peer that completes the handshake counts, including the pair's witness (its tiebreaker worker).
 func (n *Note) caller(ctx context.Context, address string) (string, error) {
 	if strings.HasSuffix(address, ":0") { // no partner can know an ephemeral port
 		return "", nil
@@ -145,7 +146,8 @@ func isPlane(c *link.Conn, described string) bool {
 	return c.Is(append(make([]byte, ed25519.SeedSize), key...)) // Is uses only the public half
 }
 
-// Check returns an error if a plane of the old pair runs. Call it before listening on address.
+// Check returns an error if dir was restored from a pair's backup, and a control plane of that pair is still running.
+// Call it before listening on address, because it may briefly listen there itself.
 func Check(ctx context.Context, dir, address string) error {
 	n, err := note.Read[Note](dir, File)
 	if _, unusable := os.Stat(filepath.Join(dir, File)); n == nil || unusable != nil {
@@ -175,7 +177,8 @@ func Check(ctx context.Context, dir, address string) error {
 	return nil
 }
 
-// Watch returns an error as soon as a plane of the old pair runs, and nil when ctx ends.
+// Watch keeps probing the control planes of the pair from whose backup dir was restored. It returns an error as soon as
+// one responds, and nil when ctx ends.
 func Watch(ctx context.Context, dir string) error {
 	if n, _ := note.Read[Note](dir, File); n != nil { // Check has already reported a damaged note
 		if at := n.find(ctx, true); at != "" {

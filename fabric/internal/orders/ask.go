@@ -13,7 +13,8 @@ import (
 // A producer that requests an action on actions.ask gets an answer at once, and then the
 // action's progress and result.
 
-// anonymous is the producer name for a subject that carries none, as on an external server without accounts.
+// anonymous is the producer name used if a request's subject does not include one, as on an external NATS server
+// without accounts.
 const anonymous = "bus"
 
 // askAnswer is the answer to a request on actions.ask.
@@ -58,7 +59,8 @@ func encodeAnswer(a askAnswer) []byte {
 	return data
 }
 
-// requestSubject returns the subject on which the producer published a request.
+// requestSubject returns the subject on which a producer originally published a request. It undoes the server's mapping
+// of actions.requested to actions.asked.<producer>.
 func requestSubject(subject string) string {
 	if strings.HasPrefix(subject, bus.SubjectAsked+".") {
 		return bus.SubjectRequested
@@ -66,7 +68,7 @@ func requestSubject(subject string) string {
 	return subject
 }
 
-// producer returns the publisher of a subject below actions.ask or actions.asked.
+// producer identifies the sender of a request from its subject, actions.ask.<name> or actions.asked.<name>.
 func (d *Dispatcher) producer(subject string) entropy.Principal {
 	for _, prefix := range []string{bus.SubjectAsk, bus.SubjectAsked} {
 		if name, ok := strings.CutPrefix(subject, prefix+"."); ok {

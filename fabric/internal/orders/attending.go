@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
-// Attending returns the number of eligible executors that are waiting for an action's order. It also returns all
-// commands that the control plane or a token holder may execute.
+// Attending returns how many executors are currently polling for work and could run the action. It also returns all
+// commands that the control plane or any executor with a token may run.
 func (d *Dispatcher) Attending(ctx context.Context, a *entropy.Action) (free int, commands []string, err error) {
 	if d.direct != nil {
 		return ownSlots, slices.Collect(maps.Keys(d.direct.handlers)), nil

@@ -15,18 +15,18 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 )
 
-// orderKept is how long an order stays on the bus after the deadline for starting it. After that the bus drops the
-// order, because executors no longer need to learn that it has expired.
+// orderKept is how long an order (the message that tells an executor to run an action) stays on the bus after its start
+// deadline. The bus then drops it, because executors no longer need to learn that it has expired.
 const orderKept = time.Minute
 
-// Issue implements [action.Orders]. The attempt's ID is the message's ID.
+// Issue implements [action.Orders]. It uses the attempt's ID as the NATS message ID, so that repeats are deduplicated.
 func (d *Dispatcher) Issue(ctx context.Context, order entropy.ActionOrder, envelope entropy.Event) error {
 	if d.bus == nil {
 		return d.direct.issue(order, envelope)
 	}
 	queue, id := order.Command, string(order.AttemptID)
 	if own, _ := d.ownOrder(ctx, order.Command, order.Args, envelope.EntityID); own {
-		queue, id = bus.OwnQueue(order.Command), bus.OwnQueue(id) // use a distinct ID, because the order may have gone to a subscriber before
+		queue, id = bus.OwnQueue(order.Command), bus.OwnQueue(id) // a distinct ID, or an earlier copy for an external executor would suppress this one
 	}
 	if err := d.bus.EnsureCommand(ctx, queue); err != nil {
 		return err
@@ -48,15 +48,15 @@ func (d *Dispatcher) reissueOrders() {
 	}
 }
 
-// The names of the control plane's consumers, in its streams.
+// The names of the control plane's durable JetStream consumers.
 const (
 	controlDurable = "control"
 	inboxDurable   = "inbox"
 	strayDurable   = "stray"
 )
 
-// maxParallel is how many requests and reports are processed at once. Each waits for a commit,
-// and one commit serves all that wait.
+// maxParallel is how many requests and reports are processed at once. Each waits for a journal commit, so processing
+// many at once lets them share one commit.
 const maxParallel = 64
 
 // runBus consumes requests and reports, and runs the control plane's own executor, until ctx ends.
@@ -140,8 +140,8 @@ func (d *Dispatcher) recordDeadLetter(ctx context.Context, letter bus.DeadLetter
 	return err
 }
 
-// dispositionOf redelivers a message that could not be processed, unless it is unreadable
-// and the journal has no room for more dead letters.
+// dispositionOf decides what happens to a message whose processing failed with err. Normally it is redelivered. If it
+// is unreadable and the journal has no room for more dead letters, it is dead-lettered on the bus instead.
 func dispositionOf(err error) bus.Disposition {
 	if errors.Is(err, actors.ErrDeadLettersFull) {
 		return bus.Dead("it could not be understood")
@@ -149,8 +149,8 @@ func dispositionOf(err error) bus.Disposition {
 	return bus.Later(0)
 }
 
-// openRequest converts a request that is a CloudEvent to an envelope, and reports success.
-// A failure is stored in m.Note, and the dead letter then has the whole message.
+// openRequest converts m.Data from a CloudEvent to Entropy's event format, if necessary, and reports whether it
+// succeeded. On failure, it stores the error in m.Note and leaves the whole CloudEvent in m.Data, for the dead letter.
 func openRequest(m *bus.Message) bool {
 	var err error
 	if m.Data, err = cloudevent.Envelope(m.Header, m.Data); err != nil {
@@ -168,7 +168,7 @@ func (d *Dispatcher) takeEvent(ctx context.Context, m bus.Message) bus.Dispositi
 	return bus.Ack()
 }
 
-// ensureCommands creates the queues of commands, because executors bind only to existing queues.
+// ensureCommands creates the queue of each command in advance, because executors cannot create one themselves.
 func (d *Dispatcher) ensureCommands(ctx context.Context, commands []string) {
 	for _, command := range commands {
 		if err := d.bus.EnsureCommand(ctx, command); err != nil {

@@ -17,14 +17,14 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// catalog holds the executors' announcements of their commands. The journal stores them, so that
-// a request is checked even while its executor is offline.
+// catalog holds the announcements in which executors describe their commands and arguments. The journal stores them, so
+// that a request's arguments can be checked even while its executor is offline.
 type catalog struct {
 	mu         sync.Mutex
 	byExecutor map[string]*described
 }
 
-// described is one executor's announcement.
+// described holds one executor's description of its commands, with the argument schemas compiled.
 type described struct {
 	*entropy.Announcement
 	args map[string]*jsonschema.Resolved // by command; only those with a schema
@@ -62,8 +62,8 @@ func (k *catalog) load(ctx context.Context, j *journal.Journal) error {
 	})
 }
 
-// takeAnnouncement records an announcement, or returns a verdict that says why it was refused.
-// After an error the executor repeats it.
+// takeAnnouncement records an executor's description of its commands. The returned verdict accepts it, or says why it
+// was refused. After an error there is no verdict, so the executor sends the description again.
 func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *entropy.Event) (*entropy.ActionVerdict, error) {
 	refused := func(err error) (*entropy.ActionVerdict, error) {
 		return &entropy.ActionVerdict{Report: e.ID, Verdict: entropy.ReportRefused, Message: err.Error()}, nil
@@ -102,7 +102,7 @@ func (d *Dispatcher) takeAnnouncement(ctx context.Context, executor string, e *e
 	return &entropy.ActionVerdict{Report: e.ID, Verdict: entropy.ReportAccepted}, nil
 }
 
-// of returns the eligible executors' announcements of a command, sorted by executor.
+// of returns the announcements that describe command, sorted by executor. It skips executors that the "may" function rejects.
 func (k *catalog) of(command string, may func(executor string) bool) (all []*described) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -198,7 +198,7 @@ func (d *Dispatcher) Commands(ctx context.Context) ([]entropy.CommandInfo, error
 				continue // the command is no longer served or allowed
 			}
 			if name == OwnExecutor && !slices.Contains(all[said.Name].Executors, name) {
-				continue // a subscriber has claimed it
+				continue // the command is assigned to an external executor
 			}
 			if x := add(name, said.Name); x.Description == "" && x.Args == nil {
 				x.Description, x.Args, x.DryRun = said.Description, said.Args, said.DryRun

@@ -13,8 +13,8 @@ import (
 // depend on chance or on current connections. A subscriber therefore claims the commands listed in its token, whether
 // or not it is connected, until the token becomes invalid or the policy reassigns the command to the control plane.
 
-// ownOrder reports whether an order goes to the control plane's own executor. If that executor supports the command
-// but the order goes elsewhere, the second result describes the recipient.
+// ownOrder reports whether the control plane's own executor should run an action. If that executor supports the command
+// but an external executor gets the action, the second result says which one and why.
 func (d *Dispatcher) ownOrder(ctx context.Context, command string, args json.RawMessage, target string) (own bool, why string) {
 	builtin, served := d.serves[command]
 	if !served {
@@ -37,8 +37,8 @@ func (d *Dispatcher) ownOrder(ctx context.Context, command string, args json.Raw
 	return true, ""
 }
 
-// ownCommands returns the commands that the control plane executes itself and no
-// subscriber has claimed, sorted.
+// ownCommands returns the commands that the control plane executes itself and that are not assigned to an external
+// executor, sorted.
 func (d *Dispatcher) ownCommands(ctx context.Context) []string {
 	own := []string{}
 	for command := range d.serves {
@@ -50,8 +50,8 @@ func (d *Dispatcher) ownCommands(ctx context.Context) []string {
 	return own
 }
 
-// policyExecutor returns the executor that the policy sets for a command. It reads the journal,
-// because orders are reissued before the actors have loaded the policy.
+// policyExecutor returns the executor that the policy sets for a command. It reads the policy from the journal, because
+// at startup pending actions are dispatched again before the actors have loaded the policy.
 func (d *Dispatcher) policyExecutor(ctx context.Context, command string) entropy.CommandExecutor {
 	entity, _ := new(entropy.Policy).Entity()
 	doc, err := d.journal.Document(ctx, entity)
@@ -61,7 +61,8 @@ func (d *Dispatcher) policyExecutor(ctx context.Context, command string) entropy
 	return doc.(*entropy.Policy).Command(command).Executor
 }
 
-// unknownTarget returns a reason if an order is about a job or worker that does not exist here.
+// unknownTarget returns an explanation if an action does not name a job or worker of this cluster, although its command
+// needs one. Otherwise it returns "".
 func (d *Dispatcher) unknownTarget(ctx context.Context, command string, args json.RawMessage, target string) string {
 	kind, id := jobs.Concerns(command, args, target)
 	var err error
@@ -83,8 +84,8 @@ func (d *Dispatcher) unknownTarget(ctx context.Context, command string, args jso
 	return "there is no " + kind + " " + id + " here"
 }
 
-// Waits describes the subscriber that an action's order waits for. It returns "" if the order is for the control
-// plane's own executor, or if that executor does not support the command.
+// Waits explains why an action waits for an external executor, although the control plane could run its command. It
+// returns "" if the control plane runs the action itself or does not support the command.
 func (d *Dispatcher) Waits(a *entropy.Action) string {
 	_, why := d.ownOrder(context.Background(), a.Spec.Command, a.Spec.Args, a.Target)
 	return why

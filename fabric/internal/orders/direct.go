@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 )
 
-// directOrders executes remedies and notifications in a control plane without a bus. It reports
-// only results, so an order that a restart interrupts is issued again.
+// directOrders runs self-healing and notification actions in a control plane without a bus. It reports only an
+// attempt's result, not its start, so an attempt that a restart interrupts is issued again.
 type directOrders struct {
 	handlers map[string]executor.Handler // all registered before Run is called
 	queue    chan *executor.Task

@@ -1,6 +1,7 @@
-// Package orders connects actions to their executors. It owns the bus, issues orders, takes in
-// requests, reports and announcements, checks who may request which command, and runs the control
-// plane's own executor. Without a bus it executes only the in-process commands.
+// Package orders connects actions to their executors. An order is the message that tells an executor to run one attempt
+// of an action. The package owns the bus and publishes orders on it. It receives action requests, and the executors'
+// reports and command descriptions. It also checks who may request which command, and runs the control plane's own
+// executor. Without a bus it executes only the in-process commands.
 package orders
 
 import (
@@ -29,7 +30,8 @@ type Config struct {
 	// Barrier returns once the standby of a pair has everything that was written.
 	Barrier func(context.Context) error
 
-	// Bus configures the bus; nil means none. The dispatcher sets DeadLetter, and reissues orders after Rebuild.
+	// Bus configures the bus; nil means none. The dispatcher sets Bus.DeadLetter itself, and extends Bus.Rebuild to
+	// republish the orders that no executor has accepted.
 	Bus *bus.Config
 	// Fallback is the embedded server's address if Bus.Listen is taken; "" makes that an error.
 	Fallback string
@@ -147,7 +149,7 @@ func (d *Dispatcher) Bus() *bus.Bus { return d.bus }
 // Sink returns the sink that publishes the journal on the bus, if there is one.
 func (d *Dispatcher) Sink() outbox.Sink { return d.facts }
 
-// OnlyCommands returns the only commands whose orders are issued, or nil for all.
+// OnlyCommands returns the commands that can run without a bus. If there is a bus, it returns nil, meaning all commands.
 func (d *Dispatcher) OnlyCommands() []string {
 	if d.bus == nil {
 		return d.conf.InProcess

@@ -87,7 +87,7 @@ func (d *Dispatcher) execute(ctx context.Context) {
 			if err == nil {
 				err = d.bus.EnsureCommand(ctx, bus.OwnQueue(command))
 			}
-			if err == nil { // a subscriber binds only to an existing queue
+			if err == nil { // external executors cannot create their queue themselves
 				err = d.bus.EnsureCommand(ctx, command)
 			}
 		}

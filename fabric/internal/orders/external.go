@@ -14,21 +14,21 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// An external server admits clients by its own settings. So an executor may connect without a token, and therefore
-// without claiming its commands, and may report on the subjects where the control plane publishes. Neither is possible
-// on the embedded server.
+// This file handles two cases that arise only on an external NATS server, which admits clients by its own settings. An
+// executor may connect without a token, so that no token says which commands it runs. It may also send its reports on
+// the subjects that are meant for the control plane's own events.
 
 // unnamed is the name used for an unidentified executor that the external server has admitted.
 const unnamed = "unnamed"
 
-// The control plane checks for subscribers every claimEvery. The first check is after claimAfter,
-// when the requests of its own earlier executor have expired.
+// The control plane looks for external executors every claimEvery, by counting pending pull requests. The first check
+// is after claimAfter, so that it does not count pulls left by its own executor before a restart.
 const (
 	claimEvery = 5 * time.Second
 	claimAfter = 45 * time.Second
 )
 
-// watchExternalExecutors detects subscribers without tokens, until ctx ends.
+// watchExternalExecutors periodically looks for external executors that have no token, until ctx ends.
 func (d *Dispatcher) watchExternalExecutors(ctx context.Context) {
 	for pause := claimAfter; retry.Sleep(ctx, pause) == nil; pause = claimEvery {
 		if err := d.RecordClaims(ctx); err != nil && ctx.Err() == nil {
@@ -37,8 +37,8 @@ func (d *Dispatcher) watchExternalExecutors(ctx context.Context) {
 	}
 }
 
-// RecordClaims assigns a command to subscribers in the policy if a subscriber is waiting for its
-// orders, and neither the policy nor a token assigns it yet.
+// RecordClaims hands commands over from the control plane to external executors. If one is polling a command's queue,
+// and neither the policy nor a token says who runs that command, it records in the policy that external executors do.
 func (d *Dispatcher) RecordClaims(ctx context.Context) error {
 	for _, command := range slices.Sorted(maps.Keys(d.serves)) {
 		p, err := d.system.Load().Policy(ctx)

@@ -86,7 +86,7 @@ func (d *Dispatcher) mayFormat(who entropy.Principal, s *entropy.ActionSpec) err
 		Blocks json.RawMessage `json:"blocks"` // in any letter case, as the executor reads it
 	}
 	blocks := s.Command == "notify_supplier" && json.Unmarshal(s.Args, &args) == nil && args.Blocks != nil
-	// Look up the user's access level, because the principal of a follow-up action has only a name.
+	// Ask d.tokens for the user's access level: for a follow-up action, the principal holds only the user's name.
 	if blocks && (who.Role == entropy.RoleJob || who.Role == entropy.RolePerson && !d.tokens.MayAsk(who.Name, s.Command, true)) {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user cannot send Slack blocks").
 			WithHint("omit blocks, and put the message in text")

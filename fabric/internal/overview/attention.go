@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// window is how long a failure needs attention if nobody retries or dismisses it.
+	// window is how long a failed job is listed as needing attention, unless it is retried or dismissed.
 	window = 24 * time.Hour
-	// maxOfKind limits the number of concerns of one kind in a response.
+	// maxOfKind limits how many problems of one kind a response lists.
 	maxOfKind = 50
 	// maxPages limits the pages of lost jobs or of actions read for one response.
 	maxPages = 20
@@ -27,7 +27,7 @@ const (
 	analyzerTimeout = 5 * time.Second
 )
 
-// survey collects the concerns for one caller.
+// survey collects the problems that need attention, for one call of [Overview.Attention].
 type survey struct {
 	*Overview
 	entropy.Attention
@@ -36,8 +36,8 @@ type survey struct {
 	dismissed dismissals
 }
 
-// Attention returns the problems that need human attention and that the caller may see. A user sees the workers,
-// and their own jobs and actions. A source that fails is listed in Unchecked, and does not hide the others.
+// Attention returns the problems that need human attention and that the caller may see. A user sees the workers, and their own
+// jobs and actions. If one check fails, it is listed in the result's Unchecked field, and the other checks still run.
 func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entropy.Attention {
 	s := &survey{Overview: o, tenant: entropy.PrincipalFrom(ctx).Within(),
 		Attention: entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}}
@@ -96,8 +96,8 @@ func (s *survey) workers(ctx context.Context) error {
 	return err
 }
 
-// eachPage calls read with the cursor of each page, until read returns an empty cursor. Too many pages cause an error,
-// so that the source is listed in Unchecked.
+// eachPage calls the read function with the cursor of each page, until it returns an empty cursor. It fails after
+// maxPages pages, so that the response shows the check as incomplete.
 func eachPage(read func(cursor string) (next string, err error)) (err error) {
 	cursor := ""
 	for range maxPages {
@@ -127,7 +127,7 @@ func (s *survey) approvals(ctx context.Context) error {
 	})
 }
 
-// anomalies reports the alarms that entropy surprise lists by default.
+// anomalies adds the analyzer's recent alarms: those that the "entropy surprise" command lists by default.
 func (s *survey) anomalies(ctx context.Context) error {
 	if s.conf.Analyzer == nil || s.tenant != "" {
 		return nil

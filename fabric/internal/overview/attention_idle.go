@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// idle reports running jobs that are quiet or leave a GPU idle, one concern for each array. A job may be idle on
-// purpose, so admins see only the jobs that they submitted. Users see those of their tenant.
+// idle reports running jobs that show no activity or leave a GPU idle. The members of an array share one entry. A job
+// may be idle on purpose, so admins see only the jobs that they submitted. Users see those of their tenant.
 func (s *survey) idle(ctx context.Context) error {
 	if s.conf.Idle == nil {
 		return nil

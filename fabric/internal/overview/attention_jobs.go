@@ -62,8 +62,8 @@ func (s *survey) unrunnable(ctx context.Context) error {
 	return s.listUnrunnable(ctx, all)
 }
 
-// unrunnableOfTenant finds one tenant's jobs that can never run. It explains one job from each group of similar jobs,
-// because the scheduler's summary mixes tenants.
+// unrunnableOfTenant finds one tenant's jobs that can never run. The scheduler's summary of waiting jobs mixes all
+// tenants, so it groups this tenant's queued jobs by their requirements and calls Explain on one job of each group.
 func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiting) error {
 	groups, err := s.conf.Journal.QueuedAlike(ctx, s.tenant, maxExplained+1)
 	if err != nil {
@@ -84,8 +84,8 @@ func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiti
 			found = append(found, entropy.Waiting{Job: g.Oldest, Jobs: g.Count, Hurdle: entropy.Hurdle{Text: x.Summary}})
 		}
 	}
-	// The summary's examples may be jobs beyond the limit, or differ from their group in
-	// what the journal does not index, such as input files.
+	// Add the summary's example jobs that the loop above missed. They may be beyond maxExplained, or differ from the
+	// rest of their group in something that the grouping ignores, such as input files.
 	for _, w := range summary {
 		if !slices.ContainsFunc(found, func(o entropy.Waiting) bool { return o.Text == w.Text || o.Job == w.Job }) {
 			w.Jobs = 1 // the others may belong to other tenants
@@ -98,7 +98,8 @@ func (s *survey) unrunnableOfTenant(ctx context.Context, summary []entropy.Waiti
 	return entropy.Errorf(entropy.CodeUnavailable, "they have more than %d different sets of requirements, and only the oldest were examined", maxExplained)
 }
 
-// listUnrunnable adds a concern for each reason why jobs can never run, if the caller may see the reason's example job.
+// listUnrunnable adds an entry for each reason why jobs can never run. Each reason comes with an example job, and is
+// skipped if the caller may not see that job.
 func (s *survey) listUnrunnable(ctx context.Context, reasons []entropy.Waiting) error {
 	listed := 0
 	for _, w := range reasons {

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// dismissals holds, by key, the time up to which a concern was dismissed.
+// dismissals maps the key of a dismissed problem to a time. Occurrences up to that time are hidden.
 type dismissals map[string]time.Time
 
 func (d dismissals) hide(key string, at time.Time) bool {
@@ -27,8 +27,8 @@ func (o *Overview) dismissed() (dismissals, error) {
 	return d, nil
 }
 
-// Dismiss hides a concern that the caller can see until it happens again. Dismissing one
-// that has ended does nothing. A user can dismiss only the failures of their tenant.
+// Dismiss hides a problem from [Overview.Attention] until it happens again. It does nothing if the problem has ended or
+// the caller cannot see it. A user can dismiss only the failures of their tenant.
 func (o *Overview) Dismiss(ctx context.Context, want entropy.Dismissal) error {
 	if want.Key == "" || want.At.IsZero() {
 		return entropy.Errorf(entropy.CodeInvalid, "key and at are required").WithHint("copy both from the concern in GET /v1/attention")

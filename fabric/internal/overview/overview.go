@@ -17,9 +17,9 @@ type Config struct {
 	Journal  *journal.Reader
 	Analyzer entropy.EntropyService
 	Waiting  func(context.Context) ([]entropy.Waiting, error)
-	// Idle returns the jobs that are quiet or leave a GPU idle, with their notices.
+	// Idle returns the running jobs that show no activity or leave a GPU idle, with the warnings that say so.
 	Idle func() []*entropy.Job
-	// Listed adds data that is not in the journal to the n-th job of a list.
+	// Listed returns j with data that is not in the journal, such as time estimates. n is the job's index in the list.
 	Listed func(ctx context.Context, j *entropy.Job, n int) *entropy.Job
 	File   string // stores the dismissed concerns
 	Now    func() time.Time

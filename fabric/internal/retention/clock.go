@@ -17,13 +17,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// maxJump is how far the clock may jump before removal by age is suspended.
+// maxJump is the largest clock jump that is tolerated. After a larger one, expired data is not deleted until the clock
+// is known to be right.
 const maxJump = 24 * time.Hour
 
-// JumpFile in a data directory records an unconfirmed jump of the clock across restarts.
+// JumpFile (in a data directory) records a clock jump until the new time is confirmed as correct, so that a restart
+// does not forget the jump.
 const JumpFile = "leap.json"
 
-// clockHint explains how to resume removal by age. It follows the word "correct" in messages.
+// clockHint tells the user how to resume the deletion of expired data. Messages put the verb "correct" in front of it.
 const clockHint = "the clock with NTP, or if it is already correct, run: entropy prune --clock-is-right"
 
 type jumpNote struct {
@@ -31,19 +33,19 @@ type jumpNote struct {
 	Since time.Time     `json:"since"` // earliest time at which the jump can have happened, by the new clock
 }
 
-// ageGuard decides whether the wall clock can be trusted to remove data by age. A
-// clock that is a year ahead makes everything old. After a jump it waits until a time server,
-// the workers or a person confirm the clock.
+// ageGuard decides whether the wall clock can be trusted when deleting expired data. With a clock that is a year ahead,
+// everything would look expired. After a jump, the guard therefore suspends deletion until a time server, the workers
+// or a user confirm the clock.
 type ageGuard struct {
 	dir    string
 	began  time.Time     // with the monotonic clock's reading
 	gap    time.Duration // the time between the last recorded timestamp and startup
-	before time.Duration // how long before startup the jump measured by gap may have happened
+	before time.Duration // if gap is a clock jump, it happened at most this long before startup
 	watch  clock.Watch   // detects steps of the wall clock since the start
 	noted  bool          // JumpFile exists
 }
 
-// newAgeGuard compares the clock with the last recorded time.
+// newAgeGuard returns a guard that treats the time since the journal's last saved timestamp as a possible clock jump.
 func (k *Keeper) newAgeGuard(ctx context.Context) (*ageGuard, error) {
 	up := boottime.Now()
 	g := &ageGuard{dir: k.dir, began: time.Now()}
@@ -90,7 +92,7 @@ func (g *ageGuard) record(n jumpNote) {
 	}
 }
 
-// doubt returns why removal by age is suspended, or "" if it is not.
+// doubt explains why the clock is not trusted for deleting expired data. It returns "" if the clock is trusted.
 func (g *ageGuard) doubt(now time.Time, workers func() []clock.Other) string {
 	by, ago := g.jump(now)
 	if by.Abs() <= maxJump {
@@ -106,7 +108,7 @@ func (g *ageGuard) doubt(now time.Time, workers func() []clock.Other) string {
 		"nothing is removed by age until the clock is confirmed", entropy.Duration(by.Round(time.Hour)))
 }
 
-// ClockDoubt returns why removal by age is suspended, or "" if it is not.
+// ClockDoubt explains why the clock is not trusted for deleting expired data. It returns "" if the clock is trusted.
 func (k *Keeper) ClockDoubt() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -133,8 +135,8 @@ func (k *Keeper) watchClock(ctx context.Context) {
 	}
 }
 
-// doubtAlarmAfter is how long removal may be suspended without an alarm. Most clocks are corrected
-// within minutes, and a control plane that was off for a week should not need attention.
+// doubtAlarmAfter is how long a clock jump may suspend deletion before an alarm is raised. It is long because most
+// clocks are corrected within minutes. Also, a week of downtime looks like a jump, and should not need attention.
 const doubtAlarmAfter = 7 * 24 * time.Hour
 
 // ClockAlarms reports that expired data has been piling up since the clock jumped.
@@ -148,7 +150,8 @@ func (k *Keeper) ClockAlarms() []entropy.Alarm {
 	return nil
 }
 
-// MayRemove reports whether data may be removed by age. If not, it logs why.
+// MayRemove reports whether the clock is trusted, so that expired data may be deleted. If not, it logs the reason. The
+// argument names the data for that log line.
 func (k *Keeper) MayRemove(what string) bool {
 	why := k.ClockDoubt()
 	if why != "" {

@@ -17,7 +17,7 @@ const (
 	// DiskFile in a data directory records the free space of its disk, hour by hour.
 	DiskFile  = "disk.json"
 	diskHours = 7 * 24
-	// soonFull is how long before the disk is full the status raises an alarm.
+	// The status raises an alarm if the disk is predicted to fill up within soonFull.
 	soonFull = 3 * 24 * time.Hour
 )
 
@@ -51,7 +51,8 @@ func (w *diskWatch) run(ctx context.Context, dir string, log *slog.Logger) {
 	})
 }
 
-// check tests that the directory is writable. It returns an error only the first time that it occurs.
+// check tests that the directory is writable, and stores the result. It returns the error only if it differs from the
+// previous one, so that a lasting problem is logged once.
 func (w *diskWatch) check(dir string) error {
 	err := persistence.Check(dir)
 	w.mu.Lock()

@@ -8,15 +8,15 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// expiry is a retention policy and the time at which it was applied. It distinguishes pruned output and artifacts
-// from lost ones.
+// expiry records a retention policy and when a prune applied it. That shows later whether a job's missing output or
+// files were pruned or lost.
 type expiry struct {
 	Retention entropy.Retention `json:"retention"`
 	At        time.Time         `json:"at"`
 }
 
-// expiries are the policies that prunes have applied, the oldest first. The current policy is
-// not enough: a new pin or a longer rule does not bring back what was pruned.
+// expiries lists the policies that prunes have applied, oldest first. The current policy alone cannot show what was
+// pruned, because a job may since have been pinned or its retention extended.
 type expiries []expiry
 
 const maxExpiries = 16
@@ -25,8 +25,8 @@ func outputAge(u *ruleUse) entropy.Duration { return u.Output }
 
 func filesAge(u *ruleUse) entropy.Duration { return u.Files }
 
-// with returns the list with a policy added, unless the policy never removes output or files before their job. It
-// does not modify the receiver.
+// with returns a copy of the list with a policy added. It returns the list unchanged if the policy sets no separate
+// retention period for output or files.
 func (all expiries) with(keep *entropy.Retention, at time.Time) expiries {
 	if !slices.ContainsFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Output > 0 || r.Files > 0 }) {
 		return all

@@ -1,6 +1,6 @@
-// Package retention keeps a data directory from filling its disk. It prunes data that has expired under the
-// retention policy, removes garbage from the store, watches the free space, and reserves space for recovery from a
-// full disk. It removes nothing by age while the wall clock is in doubt.
+// Package retention keeps a data directory from filling its disk. It prunes data that has expired under the retention
+// policy, removes garbage from the store, watches the free space, and reserves space for recovery from a full disk.
+// After a large clock jump, it deletes no expired data until the clock is confirmed as correct.
 package retention
 
 import (
@@ -29,7 +29,7 @@ type Config struct {
 type Ledger interface {
 	// Consumed returns the journal sequence number up to which all consumers have read the ledger.
 	Consumed(ctx context.Context) (seq uint64, err error)
-	// Summarize brings the analyzer's history up to date before events are removed.
+	// Summarize updates the summary of past events that the analyzer loads at startup. Call it before removing events.
 	Summarize(ctx context.Context) error
 }
 
@@ -54,8 +54,8 @@ type Keeper struct {
 	running bool // a prune is in progress
 }
 
-// Open returns a keeper. Call it before the actors start, which overwrite the last recorded time,
-// and then call [Keeper.Connect].
+// Open returns a keeper. Call it before the actors start, because they overwrite the saved timestamp that it uses to
+// detect a clock jump. Then call [Keeper.Connect].
 func Open(ctx context.Context, conf Config) (k *Keeper, err error) {
 	k = &Keeper{dir: conf.Dir, journal: conf.Journal, store: conf.Store, log: conf.Logger,
 		reserve: reserve{dir: conf.Dir, log: conf.Logger}, pruneNow: make(chan struct{}, 1)}
@@ -67,8 +67,8 @@ func Open(ctx context.Context, conf Config) (k *Keeper, err error) {
 	return k, err
 }
 
-// Connect supplies the keeper's remaining dependencies. Call it before Run. sinks returns how far the journal has
-// been relayed.
+// Connect supplies the keeper's remaining dependencies. Call it before Run. The sinks function reports which journal
+// events the bus, the ledger and other sinks have received, so that undelivered events are not pruned.
 func (k *Keeper) Connect(system *actors.System, ledger Ledger, sinks func() []outbox.Stats) {
 	k.system, k.ledger, k.sinks = system, ledger, sinks
 }

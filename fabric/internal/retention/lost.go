@@ -18,8 +18,9 @@ import (
 // storePrefix starts the paths of the artifact store's files in a backup.
 const storePrefix = "store/"
 
-// LostFiles implements [backup.Config.Lost]: a file is lost if the journal refers to it and
-// retention did not allow its removal. It reads the live journal, which is newer than any removal.
+// LostFiles implements [backup.Config.Lost]. Given the paths that have disappeared from dir, it returns those that
+// should still exist: the journal refers to them, and the retention policy did not allow their removal. It reads the
+// live journal, which already reflects every deliberate removal.
 func LostFiles(ctx context.Context, dir, journalFile string, gone []string) (lost []string, err error) {
 	var stored []string
 	for _, path := range gone {
@@ -48,7 +49,7 @@ func LostFiles(ctx context.Context, dir, journalFile string, gone []string) (los
 	return lost, err
 }
 
-// lossSearch finds the absent files of a store that should exist.
+// lossSearch works out which of the files that are missing from the artifact store should still exist.
 type lossSearch struct {
 	journal  *journal.Reader
 	absent   *artifact.Absent

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// ArchiveDir in a data directory holds the events that were cut from the journal.
+// ArchiveDir is the subdirectory of a data directory that holds the events pruned from the journal.
 const ArchiveDir = "archive"
 
 // pruneFile in a data directory records what the last prune removed, and under which
@@ -32,13 +32,13 @@ const unreferencedTTL = 24 * time.Hour
 type pruneNote struct {
 	entropy.PruneReport
 	Policy uint64 `json:"policy"` // the policy's version
-	// FilesBefore is the end time of the newest job whose files were pruned ahead of the job.
+	// FilesBefore is the latest end time among the jobs whose files were pruned; see [FilesGoneBefore].
 	FilesBefore time.Time `json:"files_before"`
 	Applied     expiries  `json:"applied,omitempty"`
 }
 
-// FilesGoneBefore returns the end time of the newest job in a data directory whose files were
-// pruned ahead of the job, or zero if there is none.
+// FilesGoneBefore returns the latest end time among the jobs in dir whose files were pruned, or zero if there are none.
+// Retention rules can remove a job's files while they keep its record.
 func FilesGoneBefore(dir string) (time.Time, error) {
 	p, err := note.Read[pruneNote](dir, pruneFile)
 	if err != nil || p == nil {
@@ -176,7 +176,8 @@ func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r entrop
 	return r, k.notePruned(r, policy.Version, s.filesTo)
 }
 
-// removeSelected cuts the journal, then removes the files that are no longer referenced.
+// removeSelected deletes the selected jobs, actions and events from the journal, and then the files that are no longer
+// referenced.
 func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
 	if len(s.gone)+len(s.noFiles)+r.Outputs > 0 && k.reserve.release(forPrune) {
 		cut.ArchiveEvents = lowDiskEvents
@@ -187,7 +188,7 @@ func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.C
 	}
 	r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
 	k.system.Removed(gone.States)
-	if err == nil && len(s.noFiles) > 0 { // record this first, so that verify can explain missing files after a crash
+	if err == nil && len(s.noFiles) > 0 { // record this first, so that after a crash the deleted files do not count as lost
 		err = k.notePruned(*r, 0, s.filesTo)
 	}
 	if err == nil {
@@ -202,7 +203,8 @@ func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.C
 	return err
 }
 
-// samePolicy stops a prune whose policy is out of date: a new pin or rule may protect what it selected.
+// samePolicy returns an error if the policy no longer has the given version. The prune must then stop, because a newly
+// pinned job or a new rule may protect data that it selected for deletion.
 func (k *Keeper) samePolicy(ctx context.Context, version uint64) error {
 	p, err := k.system.Policy(ctx)
 	if err == nil && p.Version != version {
@@ -211,7 +213,8 @@ func (k *Keeper) samePolicy(ctx context.Context, version uint64) error {
 	return cmp.Or(err, ctx.Err())
 }
 
-// guarded calls remove unless the policy has changed since the cut was planned, and blocks changes meanwhile.
+// guarded calls remove, unless the policy has changed since the prune selected its data. It blocks policy changes
+// during the call.
 func guarded(cut journal.Cut, remove func() error) error {
 	cut.Lock.Lock()
 	defer cut.Lock.Unlock()
@@ -223,7 +226,8 @@ func guarded(cut journal.Cut, remove func() error) error {
 
 var errPolicyChanged = errors.New("the policy changed during the prune")
 
-// pruneWithRestarts prunes, and starts again whenever the policy changes or an expired job gets a dependent.
+// pruneWithRestarts prunes, and starts again whenever the policy changes or a new job depends on one that was selected
+// for deletion.
 func (k *Keeper) pruneWithRestarts(ctx context.Context, dry bool) (entropy.PruneReport, error) {
 	for {
 		if r, err := k.PruneAt(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) && !errors.Is(err, journal.ErrNewDependent) {
@@ -245,8 +249,9 @@ func (k *Keeper) notePruned(r entropy.PruneReport, policy uint64, files time.Tim
 	return note.Write(k.dir, pruneFile, &n)
 }
 
-// prunable returns the event up to which the journal may be cut: the last selected one, unless
-// a sink or a consumer of the ledger still needs it.
+// prunable returns the sequence number of the last event that may be removed from the journal. That is the last event
+// of the selected jobs and actions, or an earlier one if a sink or a consumer of the ledger has not got that far. In
+// the second case, remark explains the delay.
 func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remark string, err error) {
 	if s.newest.No == 0 {
 		return k.journal.Removed(), "", nil
@@ -266,7 +271,7 @@ func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remar
 			upto, remark = st.Position.Seq, "some events stay until the "+st.Name+" has received them"
 		}
 	}
-	owed, err := k.ledger.Consumed(ctx) // ledger rows refer to journal events, which unread rows still need
+	owed, err := k.ledger.Consumed(ctx) // ledger rows refer to journal events, so keep the events of unread rows
 	if err == nil && owed < upto {
 		upto, remark = owed, "some events stay until every ledger consumer has read them"
 	}
@@ -276,7 +281,7 @@ func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remar
 	return max(upto, k.journal.Removed()), remark, err
 }
 
-// dropExpiredOutput removes the expired output of the jobs that stay.
+// dropExpiredOutput removes the expired output of jobs whose records are kept.
 func (k *Keeper) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
 	for _, e := range s.output {
 		if cut.Gone[e.No] {

@@ -17,16 +17,16 @@ const (
 	// ReserveFile (in a data directory) reserves disk space for recovering from a full disk.
 	ReserveFile = "reserve"
 	maxReserve  = 64 << 20
-	// reserveShares is the number of equal shares in a full reserve. Whatever filled the disk may
-	// take released space too, so no step gets them all.
+	// reserveShares is the number of equal shares in which the reserved space is released. No recovery step gets them
+	// all, because whatever filled the disk may use up the released space too.
 	reserveShares = 16
-	// lowDiskEvents is how many events a prune archives at a time on a full disk, where it must
-	// free space before it can use much.
+	// lowDiskEvents is how many events a prune archives at a time when the disk is full. The batches are small because
+	// the archive needs space too, and only deleting earlier batches frees it.
 	lowDiskEvents = 5_000
 )
 
-// reserveUse describes a step that may use the reserve: how many shares it needs free, and how many it must leave
-// for the other steps.
+// reserveUse describes a step in recovering from a full disk, in shares of the reserve file. The step needs "wants"
+// shares of free space, and must leave "leaves" shares in the file for the other steps.
 type reserveUse struct{ wants, leaves int64 }
 
 var (
@@ -57,7 +57,7 @@ func (r *reserve) measure() (free, share, size int64, err error) {
 	return free, min(maxReserve, total/4) / reserveShares, size, nil
 }
 
-// release shrinks the file if the disk has too little space for a step. It reports whether space was low.
+// release frees disk space by shrinking the reserve file, if less is free than use.wants. It reports whether space was low.
 func (r *reserve) release(use reserveUse) (low bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,7 +73,7 @@ func (r *reserve) release(use reserveUse) (low bool) {
 	return missing > 0
 }
 
-// refill restores the file to its full size, provided that at least the same amount stays free.
+// refill grows the reserve file back to its full size, unless that would leave less free space than the file takes.
 func (r *reserve) refill() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

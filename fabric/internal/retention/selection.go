@@ -10,10 +10,11 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// selection lists the data that has expired under the retention rules. The journal then excludes any that must still be kept.
+// selection lists the data that has expired under the retention rules. [journal.Journal.Narrow] later removes the
+// entries that must be kept anyway, such as the dependencies of a kept job.
 type selection struct {
 	gone    map[int64]bool  // jobs, arrays and actions, by number
-	newest  journal.Ended   // the entry of gone that ended last
+	newest  journal.Ended   // the selected entry that ended last
 	last    []journal.Ended // includes every entry that ended within commitSkew of the newest
 	output  []journal.Ended // jobs whose output has expired
 	noFiles map[int64]bool  // jobs whose files have expired
@@ -30,15 +31,16 @@ func (s *selection) take(e journal.Ended) {
 	}
 }
 
-// commitSkew is the margin for jobs that end together and are committed out of timestamp order.
+// commitSkew allows for jobs being committed in a different order than they ended. Any job that ended within commitSkew
+// of the newest one may have the last event in the journal.
 const commitSkew = time.Minute
 
 func (s *selection) endedLast(e journal.Ended) bool {
 	return s.newest.FinishedAt.Sub(e.FinishedAt) < commitSkew
 }
 
-// choose selects the expired data. It skips output that had already expired at the previous prune, whose time is given
-// by the argument since.
+// choose selects the expired data. The "since" argument is the time of the previous prune. Output that had expired by
+// then is skipped, because that prune removed it.
 func (k *Keeper) choose(ctx context.Context, keep *entropy.Retention, now, since time.Time) (*selection, error) {
 	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
 	rules, err := k.loadRules(ctx, keep)
@@ -111,8 +113,8 @@ func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention)
 	return pinned, nil
 }
 
-// judgeJob selects a job, its output or its files if they have expired under all its rules. Call it for the newest
-// jobs first.
+// judgeJob selects a job, its output or its files for deletion, if they have expired under all the rules in "tied".
+// Call it for the newest jobs first, so that count and size limits keep the newest.
 func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, since time.Time) {
 	goes := len(tied) > 0
 	for _, u := range tied {
@@ -133,8 +135,9 @@ func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, sin
 	}
 }
 
-// judgeArray selects the record of an array. The journal removes it only with all its members,
-// so only members that were canceled before they were created need judging here.
+// judgeArray decides whether to select an array's own record for deletion. The journal removes that record only
+// together with all members, so it can usually be selected without a check. Members that were canceled before they were
+// created have no records of their own, so for them the rules are applied here.
 func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Time) {
 	if a.Unmade() > 0 {
 		return
@@ -161,8 +164,9 @@ func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Ti
 type ruleUse struct {
 	*entropy.RetentionRule
 	labeled map[int64]bool
-	// A job that an equally specific rule also matches may be kept by that rule. It is counted only in the first
-	// total, so that it never displaces a job that matches this rule alone.
+	// The "all" total counts every matching job. The "alone" total omits jobs that also match an equally specific rule,
+	// which may keep them. A job that matches only this rule is checked against "alone", so that those other jobs
+	// cannot push it over the limit.
 	all, alone ruleTotal
 }
 

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// evidenceKept is how long the files of completions that were not accepted are kept.
+// evidenceKept is how long the files of a job result that was not accepted are kept for inspection.
 const evidenceKept = 7 * 24 * time.Hour
 
-// packAfter is how long output must be unchanged before it is packed.
+// packAfter is how long a small log file must be unchanged before it is moved into [artifact.PackedFile].
 const packAfter = 24 * time.Hour
 
 // checkpointsKept is how long the checkpoints of a job that failed or was canceled
 // are kept.
 const checkpointsKept = 7 * 24 * time.Hour
 
-// sweep removes old evidence, abandoned uploads and the checkpoints of jobs that have ended.
+// sweep removes the old files of results that were not accepted, abandoned uploads, and the old checkpoints of jobs
+// that have ended. It also packs small log files into one file.
 func (k *Keeper) sweep(ctx context.Context) {
 	if !k.MayRemove("evidence and checkpoints") {
 		return

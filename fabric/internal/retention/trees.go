@@ -7,12 +7,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
-// treeSet collects the hashes of trees, so that each manifest is read once.
+// treeSet collects the hashes of stored directory trees, so that each tree's list of files is read only once.
 type treeSet map[string]bool
 
 func (t treeSet) add(sum string) { t[sum] = true }
 
-// addContent calls f with the hashes of a job's inputs, trees and artifacts, and collects the trees.
+// addContent calls f with the hashes of a job's inputs, directory trees and artifacts. It also adds the trees to t.
 func (t treeSet) addContent(j *entropy.Job, f func(sum string)) {
 	for i := range j.Spec.Inputs {
 		f(j.Spec.Inputs[i].SHA256)

@@ -100,7 +100,7 @@ func (ids) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
 	return trace.SpanID(h[16:24])
 }
 
-// span records a finished span. If the argument bad is not empty, the span gets an error status with that description.
+// span records a finished span. If the "bad" argument is not empty, the span gets an error status with that description.
 func (t *Teller) span(ctx context.Context, name string, from, to time.Time, bad string, about ...attribute.KeyValue) context.Context {
 	ctx, s := t.tracer.Start(ctx, name, trace.WithTimestamp(from), trace.WithAttributes(about...))
 	if bad != "" {

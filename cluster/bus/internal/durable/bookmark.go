@@ -10,10 +10,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// heldUntil is the far-future pause deadline that marks a recreated consumer as held.
+// heldUntil is a far-future pause deadline. It marks a recreated consumer as held, meaning that it stays paused until
+// the events of its stream have been republished.
 var heldUntil = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// maxLookBack limits how many messages are scanned backward to find an event that can serve as the bookmark.
+// maxLookBack limits how many messages moveBookmark scans backward to find one with an event ID.
 const maxLookBack = 10_000
 
 func (r *record) held() bool { return r.live.PauseUntil != nil && r.live.PauseUntil.Equal(heldUntil) }
@@ -32,7 +33,8 @@ func (k *Keeper) recreate(ctx context.Context, stream string, r *record) (*serve
 	return k.call(ctx, "CREATE."+stream+"."+config.Durable, server.CreateConsumerRequest{Stream: stream, Config: config})
 }
 
-// moveBookmark sets the bookmark to the last event that the consumer no longer needs.
+// moveBookmark sets r.Bookmark to the ID of the event up to which the consumer has acknowledged or skipped everything.
+// If the stream is lost, the consumer resumes after that event.
 func (k *Keeper) moveBookmark(ctx context.Context, stream jetstream.Stream, r *record, info *server.ConsumerInfo) error {
 	floor, state := info.AckFloor.Stream, stream.CachedInfo().State
 	if info.NumAckPending == 0 {
@@ -80,8 +82,9 @@ func (k *Keeper) heldOn(stream string) map[string][]string {
 	return held
 }
 
-// resumeAll resumes a stream's held consumers once the stream is refilled. It searches for their bookmarks from the
-// end, where most are. A consumer whose bookmark was pruned or rolled back receives the whole stream.
+// resumeAll resumes a recreated stream's paused consumers, once its events have been republished. Each continues after
+// its bookmark, the last event that it acknowledged. The search for those events starts at the end of the stream, where
+// most are. A consumer whose bookmark was pruned or rolled back receives the whole stream.
 func (k *Keeper) resumeAll(ctx context.Context, name string) error {
 	held := k.heldOn(name)
 	if len(held) == 0 {
@@ -113,7 +116,8 @@ func (k *Keeper) resumeAll(ctx context.Context, name string) error {
 	return err
 }
 
-// resume starts a held consumer at a sequence, unless it or its stream was replaced meanwhile.
+// resume moves a paused consumer to seq and unpauses it. It does nothing if the consumer or its stream has been
+// replaced meanwhile.
 func (k *Keeper) resume(ctx context.Context, key string, streamCreated time.Time, seq uint64) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

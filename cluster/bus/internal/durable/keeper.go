@@ -34,7 +34,7 @@ type Config struct {
 	Streams   []string // streams whose consumers are preserved
 	// Refilled reports whether all earlier events have been republished to a recreated stream.
 	Refilled func(*jetstream.StreamInfo) bool
-	// EventID returns a message's ID if a refill would republish the message, and "" otherwise.
+	// EventID returns a message's ID if the message would be republished after the loss of its stream, and "" otherwise.
 	EventID func(*jetstream.RawStreamMsg) string
 	// Barrier blocks until the standby, if there is one, has replicated the file.
 	Barrier func(context.Context) error
@@ -55,7 +55,8 @@ type Keeper struct {
 type record struct {
 	Config   server.ConsumerConfig `json:"config"` // the configuration that clients see
 	Bookmark string                `json:"bookmark,omitempty"`
-	// StreamCreated distinguishes a consumer that was lost with its stream from one that expired.
+	// StreamCreated is the creation time of the consumer's stream. If the consumer is missing and this time has
+	// changed, it was lost with its stream and must be recreated. Otherwise it expired or was deleted.
 	StreamCreated time.Time `json:"stream_created"`
 
 	live  server.ConsumerConfig // the actual configuration on the server
@@ -103,7 +104,8 @@ func (k *Keeper) Recover(ctx context.Context) error {
 	return k.refreshAll(ctx, slices.Compact(keys))
 }
 
-// Run saves the bookmarks and resumes held consumers, until ctx ends.
+// Run periodically saves each consumer's position, and resumes the paused consumers whose streams are complete again,
+// until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	for failing := false; retry.Sleep(ctx, saveInterval) == nil; {
 		err := k.refreshAll(ctx, k.keys())
@@ -140,7 +142,7 @@ func (k *Keeper) refreshAll(ctx context.Context, keys []string) (err error) {
 
 // refresh reconciles a consumer's record with the server. The caller holds the lock.
 func (k *Keeper) refresh(ctx context.Context, key string) error {
-	// Query the consumer first. If the stream is unchanged afterward, the result refers to that stream.
+	// Query the consumer before the stream, so that a stream that is replaced in between is noticed below.
 	info, err := k.call(ctx, "INFO."+key, nil)
 	missing := server.IsNatsErr(err, server.JSConsumerNotFoundErr)
 	if err != nil && !missing {

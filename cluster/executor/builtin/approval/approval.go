@@ -33,9 +33,8 @@ type Config struct {
 	// URL is the control plane's address as seen by webhook receivers. Each request contains callback links under it,
 	// with a key for that action. It may be empty if no target is a webhook.
 	URL string `json:"url"`
-	// SigningSecret is the Slack app's signing secret. Users maps the Slack member IDs of approvers to their names in
-	// Entropy. An approver whose name is a principal, as `entropy actions show` prints it (admin:ID), cannot approve
-	// that principal's own requests.
+	// SigningSecret is the Slack app's signing secret. Users maps the Slack member IDs of approvers to their names in Entropy.
+	// To prevent self-approval, give the name in the form in which `entropy actions show` prints a requester, such as admin:ID.
 	SigningSecret builtin.Secret    `json:"slack_signing_secret"`
 	Users         map[string]string `json:"slack_users"`
 }
@@ -46,8 +45,8 @@ type Service interface {
 	SetAction(ctx context.Context, id entropy.ActionID, verb entropy.ActionVerb, op entropy.Operation) (entropy.ActionInfo, error)
 }
 
-// Asker sends approval requests and handles the responses. It is a sink of the journal's relay, so each request is
-// sent at least once, even across restarts.
+// Asker sends approval requests and handles the responses. A relay delivers the journal's events to it and tracks its
+// progress, so each request is sent at least once, even across restarts.
 type Asker struct {
 	conf    Config
 	targets map[string]notify.Target
@@ -115,7 +114,8 @@ func (c Config) Validate(targets notify.Config) error {
 	return errors.Join(errs...)
 }
 
-// Last implements the relay's sink. It always returns CodeUnknown, so the relay uses its own cursor.
+// Last is called by the relay to learn which event was delivered last. The Asker does not record that and always
+// returns CodeUnknown, so the relay uses its own saved position.
 func (a *Asker) Last(context.Context) (entropy.Position, error) {
 	return entropy.Position{}, entropy.Errorf(entropy.CodeUnknown, "sent approval requests are not recorded")
 }

@@ -119,7 +119,8 @@ func (a *api) allowed(server, folder string) error {
 	return builtin.NotAllowedf("the folder %s/%s is not in the allowed folders", server, folder)
 }
 
-// job returns a handler that applies verb to one job, unless done reports that the job is already in the target state.
+// job returns a handler that applies verb to one job, unless the "done" function reports that the job is already in the
+// target state.
 func (a *api) job(verb string, done func(*status, int) bool) executor.Handler {
 	return func(ctx context.Context, t *executor.Task) (any, error) {
 		var args struct {

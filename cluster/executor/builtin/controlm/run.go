@@ -211,8 +211,8 @@ func (p *progress) failure(jobs int) error {
 		len(p.failed), jobs, strings.Join(p.failed, ", "), blocked), "ended_not_ok")
 }
 
-// stuckPolls is the number of consecutive polls that must find a failed run blocked before wait gives up. One is not
-// enough, because the failure itself may set the condition of a recovery job.
+// stuckPolls is the number of consecutive polls after which api.wait gives up, if a job has failed and the remaining ones wait
+// for conditions. One poll is not enough, because the failure itself may set a condition that starts a recovery job.
 const stuckPolls = 3
 
 // wait polls until all jobs have succeeded, and returns result. If a job fails and the rest have ended or are blocked,

@@ -100,8 +100,8 @@ func Register(to executor.Registry, conf Config) error {
 // op returns an idempotent operation for one step of an action.
 func op(t *executor.Task, step string) entropy.Operation { return operation(step, t.ActionID(), t) }
 
-// operation returns an operation that takes effect once per step and subject. The subject, an action or job ID, is
-// hashed because it may already have the maximum length of an ID.
+// operation returns an idempotent operation whose ID is derived from step and from "of", an action or job ID. The
+// latter is hashed, because it may already have the maximum length of an ID.
 func operation(step, of string, t *executor.Task) entropy.Operation {
 	h := sha256.Sum256([]byte(of))
 	return entropy.Operation{ID: step + "-" + hex.EncodeToString(h[:20]), Reason: "action " + t.ActionID() + " (" + t.Order.Command + ")"}
@@ -134,9 +134,9 @@ func (h *handlers) job(ctx context.Context, t *executor.Task) (jobArgs, *entropy
 // restart cancels the job if it is still active, waits until it has ended, and resubmits it. Restarting a job that
 // succeeded requires force.
 //
-// Each job has at most one successor. If the job was restarted before, restart follows the chain and restarts the
-// latest copy. A successor created after the action was requested satisfies the action, whether it came from an
-// attempt that crashed or from another action.
+// Resubmitting creates a copy, and each job gets at most one. If the job was restarted before, restart follows the
+// chain and restarts the latest copy. If it finds a copy that was created after this action was requested, the work is
+// already done, whether by a crashed attempt of this action or by another action.
 func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 	args, job, err := h.job(ctx, t)
 	if err != nil {
@@ -182,7 +182,8 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 	}
 }
 
-// checkRetry returns an error if retrying the job would be rejected once it has ended.
+// checkRetry uses a dry run to test whether the job could be resubmitted. It ignores the objection that the job has not
+// ended yet.
 func (h *handlers) checkRetry(ctx context.Context, id entropy.JobID) error {
 	if h.dry == nil {
 		return nil
@@ -234,8 +235,8 @@ func (h *handlers) end(ctx context.Context, t *executor.Task, id entropy.JobID) 
 	return job, nil
 }
 
-// retry resubmits a finished job, or the failed members of an array. Like restart, it acts on the latest successor of
-// a job that was retried before.
+// retry resubmits a finished job, or the failed members of an array. Like restart, it acts on the latest copy of a job
+// that was retried before.
 func (h *handlers) retry(ctx context.Context, t *executor.Task) (any, error) {
 	args, job, err := h.job(ctx, t)
 	if err != nil {

@@ -1,6 +1,6 @@
 // Package local runs allowlisted programs on this machine. An action can only choose a configured command and fill in
 // its placeholders. No shell is involved, the environment is clean, and the whole process group is killed when the
-// attempt ends (S-4: a machine's allowlist cannot be widened remotely).
+// attempt ends. A machine's allowlist cannot be widened remotely (S-4).
 package local
 
 import (
@@ -35,8 +35,8 @@ type Config struct {
 
 // Command describes the program that an action command runs.
 type Command struct {
-	// Argv is the program, as an absolute path, and its arguments. A placeholder in
-	// braces, as in "--user={user}", is an argument of the action.
+	// Argv is the program, as an absolute path, and its arguments. A placeholder in braces, as in "--user={user}", is
+	// replaced with the action's argument of that name.
 	Argv []string `json:"argv"`
 	// DryRun is run instead of Argv for a dry run. If it is empty, a dry run only reports the command line.
 	DryRun []string `json:"dry_run"`

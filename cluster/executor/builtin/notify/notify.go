@@ -79,8 +79,8 @@ const (
 	maxAnswer = 64 << 10
 )
 
-// An executor takes up to maxTaken messages, and sends targetSlots of them to each target at once. A target that does
-// not answer then delays neither other targets nor other commands.
+// An executor accepts up to maxTaken messages at a time, and sends at most targetSlots of them concurrently to any one
+// target. An unresponsive target therefore delays neither other targets nor other commands.
 const (
 	maxTaken    = 1024
 	targetSlots = 4

@@ -138,8 +138,8 @@ func (s *session) submit(c *smtp.Client, message *gomail.Msg) error {
 		strings.Join(rejected, ", "), len(s.target.To)-len(rejected), len(s.target.To), s.redact(first.Msg)), builtin.KindForbidden)
 }
 
-// greylistAttempts is how many attempts wait for a greylisted recipient. They take about 15 minutes, which outlasts
-// typical greylisting.
+// greylistAttempts is how often a message is tried while a recipient is temporarily rejected (greylisted), before that
+// recipient is skipped. These attempts take about 15 minutes, which outlasts typical greylisting.
 const greylistAttempts = 10
 
 // givesUp reports whether to skip a recipient that was rejected with this SMTP code, and send the message to the others.
