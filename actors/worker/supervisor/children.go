@@ -114,7 +114,8 @@ func (c *children) orphans() []int {
 	return alive
 }
 
-// scan is like orphans, but also reports whether it reaped a process. That process's children may be missing from the list.
+// scan is like orphans, but also reports whether it reaped a process outside the groups of the live runs. That process's
+// children may be missing from the list.
 func (c *children) scan() (alive []int, reaped bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,8 +126,8 @@ func (c *children) scan() (alive []int, reaped bool) {
 		if c.leads(pid) {
 			continue
 		}
-		if c.ended(pid) && c.reapOrphan(pid) {
-			reaped = true
+		if grouped := c.inLeadersGroup(pid); c.ended(pid) && c.reapOrphan(pid) {
+			reaped = reaped || !grouped
 		} else {
 			alive = append(alive, pid)
 		}
@@ -161,12 +162,17 @@ func (c *children) leads(pid int) bool {
 	return c.leaders[pid]
 }
 
+// inLeadersGroup reports whether a process is in the process group of a leader that has not been reaped.
+func (c *children) inLeadersGroup(pid int) bool {
+	group, err := unix.Getpgid(pid)
+	return err == nil && c.leads(group)
+}
+
 // scattered returns all processes of runs except their leaders. It is for systems without subreapers, and identifies
 // them by process group or environment.
 func (c *children) scattered() []int {
 	return slices.DeleteFunc(system.Processes(), func(pid int) bool {
-		group, err := unix.Getpgid(pid)
-		return c.leads(pid) || (err != nil || !c.leads(group)) && assignmentOf(pid, c.spool) == ""
+		return c.leads(pid) || !c.inLeadersGroup(pid) && assignmentOf(pid, c.spool) == ""
 	})
 }
 

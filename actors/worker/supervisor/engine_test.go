@@ -533,3 +533,28 @@ func TestDaemonOfAnExitingParentIsEnded(t *testing.T) {
 		}
 	}
 }
+
+func TestDaemonWithoutAMainThreadIsEnded(t *testing.T) {
+	testenv.Program(t, "python3")
+	everyWay(t, func(t *testing.T, e *Engine) {
+		dir := t.TempDir()
+		run1(t, e, sh("a", `setsid python3 -c 'import ctypes, threading, time
+threading.Thread(target=time.sleep, args=[600]).start()
+ctypes.CDLL(None).pthread_exit(0)' & echo $! >`+dir+`/pid; until grep -q ') Z' /proc/$!/stat; do sleep 0.01; done`))
+		if alive(t, awaitFile(t, dir+"/pid")) {
+			t.Fatal("the daemon outlived the reported exit")
+		}
+	})
+}
+
+// The zombie's parent escapes from the run, and lives until the test removes its directory.
+func TestZombieDoesNotBlockTheResult(t *testing.T) {
+	testenv.Program(t, "perl")
+	everyWay(t, func(t *testing.T, e *Engine) {
+		x := run1(t, e, sh("a", `cd `+t.TempDir()+`; mkfifo up
+			(sleep 600 & exec setsid env -i perl -e '$| = 1; print "\n"; select undef, undef, undef, 0.01 while -e "up"' >up) & read _ <up`))
+		if x.Completion.Outcome != entropy.OutcomeSucceeded {
+			t.Fatalf("completion %+v", x.Completion)
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -29,6 +30,8 @@ type tree struct {
 	user     int  // the run's temporary UID, or 0
 	killed   bool // something outlived the leader, and may have to be reaped here
 	vacant   bool // no other process was left when the leader had ended
+
+	groupGone atomic.Bool // the process group has ended, so another run may reuse its ID
 
 	mu    sync.Mutex
 	known map[int]uint64 // start times of the processes that strays returned last, by PID
@@ -97,7 +100,9 @@ func (t *tree) kill() {
 			return
 		}
 	}
-	_ = unix.Kill(-t.leader, unix.SIGKILL)
+	if !t.groupGone.Load() {
+		_ = unix.Kill(-t.leader, unix.SIGKILL)
+	}
 	strays, _ := t.strays()
 	for _, pid := range strays {
 		_ = unix.Kill(pid, unix.SIGKILL)
@@ -128,6 +133,17 @@ func (t *tree) empty() (empty, certain bool) {
 	if t.vacant || t.cgroup != nil {
 		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0, true
 	}
+	if !t.groupGone.Load() && !t.groupEnded() {
+		return false, true
+	}
+	t.groupGone.Store(true)
+	strays, complete := t.strays()
+	return len(strays) == 0, complete
+}
+
+// groupEnded reports whether every member of the process group has exited. It does not wait for zombies, because a
+// parent that has escaped from the run may never reap them.
+func (t *tree) groupEnded() bool {
 	for { // reap the exited orphans in the process group
 		var usage unix.Rusage
 		if n, err := unix.Wait4(-t.leader, nil, unix.WNOHANG, &usage); err != nil || n <= 0 {
@@ -137,11 +153,18 @@ func (t *tree) empty() (empty, certain bool) {
 			t.meter.Reaped(&usage)
 		}
 	}
-	if unix.Kill(-t.leader, 0) != unix.ESRCH {
-		return false, true
+	if unix.Kill(-t.leader, 0) == unix.ESRCH {
+		return true
 	}
-	strays, complete := t.strays()
-	return len(strays) == 0, complete
+	members := slices.DeleteFunc(system.Processes(), func(pid int) bool {
+		group, err := unix.Getpgid(pid)
+		return err != nil || group != t.leader
+	})
+	if len(members) == 0 || len(slices.DeleteFunc(members, gone)) > 0 {
+		return false
+	}
+	_ = unix.Kill(-t.leader, unix.SIGKILL) // in case a member forked during the scan
+	return true
 }
 
 // orphans returns the processes of the run that have lost their parent.
@@ -175,7 +198,7 @@ func (t *tree) strays() (pids []int, complete bool) {
 		owned := t.owns(pid)
 		if p, ok := system.ProcessOf(pid); owned {
 			mine[pid] = p.Started
-		} else if !ok || p.Exiting {
+		} else if !ok || p.Exiting && !t.children.inLeadersGroup(pid) && len(environOf(pid)) == 0 {
 			complete = false
 		}
 	}

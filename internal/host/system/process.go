@@ -14,7 +14,7 @@ type Process struct {
 	Parent  int
 	Started uint64 // start time, in a system-specific unit; detects PID reuse
 	Ended   bool   // it is a zombie
-	Exiting bool   // it has begun to exit, or is a zombie; set only on Linux
+	Exiting bool   // its main thread has begun to exit, or has exited; set only on Linux
 }
 
 // ProcessOf looks up a process, and returns false if it does not exist.

@@ -29,6 +29,9 @@ func hasFlag(fields []string, mask uint64) bool {
 	return err == nil && flags&mask != 0
 }
 
+// hasThreads reports whether the result of statFields counts more than one thread.
+func hasThreads(fields []string) bool { return fields[17] != "0" && fields[17] != "1" }
+
 func processOf(pid int) (p Process, ok bool) {
 	f := statFields(pid)
 	if len(f) < 20 {
@@ -37,7 +40,7 @@ func processOf(pid int) (p Process, ok bool) {
 	var err1, err2 error
 	p.Parent, err1 = strconv.Atoi(f[1])
 	p.Started, err2 = strconv.ParseUint(f[19], 10, 64)
-	p.Ended = f[0] == "Z" || f[0] == "X"
+	p.Ended = (f[0] == "Z" || f[0] == "X") && !hasThreads(f) // the state is that of the main thread
 	p.Exiting = hasFlag(f, pfExiting)
 	return p, err1 == nil && err2 == nil
 }
@@ -63,12 +66,33 @@ const execTimeout = 2 * time.Second
 
 // environ retries while the process is in exec, during which the kernel reports an empty environment.
 func environ(pid int) ([]byte, error) {
+	dir := "/proc/" + strconv.Itoa(pid)
 	for end := time.Now().Add(execTimeout); ; time.Sleep(time.Millisecond) {
-		b, err := readAtOnce("/proc/" + strconv.Itoa(pid) + "/environ")
-		if len(b) > 0 || err != nil || !expectsEnviron(pid) || time.Now().After(end) {
-			return b, err
+		b, err := readAtOnce(dir + "/environ")
+		if len(b) > 0 {
+			return b, nil
+		}
+		f := statFields(pid)
+		if len(f) < 49 || hasFlag(f, pfKernelThread) {
+			return nil, err
+		}
+		if hasFlag(f, pfExiting) {
+			return threadEnviron(dir)
+		}
+		startCode, envStart, envEnd := f[23], f[47], f[48] // exec sets startCode last
+		if err != nil || startCode != "0" && envStart == envEnd || time.Now().After(end) {
+			return nil, err
 		}
 	}
+}
+
+// threadEnviron reads the environment through any thread that has outlived the main thread of the process at dir.
+func threadEnviron(dir string) (b []byte, err error) {
+	threads, err := os.ReadDir(dir + "/task")
+	for i := 0; i < len(threads) && len(b) == 0; i++ {
+		b, err = readAtOnce(dir + "/task/" + threads[i].Name() + "/environ")
+	}
+	return b, err
 }
 
 // readAtOnce returns a file's contents from a single read. An exec between two reads would truncate an environment.
@@ -88,16 +112,6 @@ func readAtOnce(path string) ([]byte, error) {
 			return b[:n], nil
 		}
 	}
-}
-
-// expectsEnviron reports whether a process has a non-empty environment, or is in exec and may get one.
-func expectsEnviron(pid int) bool {
-	f := statFields(pid)
-	if len(f) < 49 {
-		return false
-	}
-	startCode, envStart, envEnd := f[23], f[47], f[48] // exec sets startCode last
-	return !hasFlag(f, pfExiting|pfKernelThread) && (startCode == "0" || envStart != envEnd)
 }
 
 func awaitExit(pid int) {
