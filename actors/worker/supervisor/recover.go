@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -136,11 +137,8 @@ func (e *Engine) sealCheckpoint(x *spool.Exit) {
 func (e *Engine) logSizes(id entropy.AssignmentID) (stdout, stderr int64) {
 	d := e.root.Dir(id)
 	size := func(stream string) int64 {
-		fi, err := os.Stat(d.Log(stream))
-		if err != nil {
-			return 0
-		}
-		return fi.Size()
+		n, _ := longlog.Log{Name: d.Log(stream)}.Size() // an unreadable log counts as empty
+		return n
 	}
 	return size("stdout"), size("stderr")
 }
