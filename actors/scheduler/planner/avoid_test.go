@@ -145,6 +145,8 @@ func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
 	}
 	y.now = y.now.Add(time.Hour)
 	y.gets("a", false, "beside a drained worker")
+	y.suspect("elsewhere")
+	y.gets("a", false, "after failures on a third worker have regrouped the queue")
 	if hurdles, _ := y.Explain("j000", y.now); hurdles[len(hurdles)-1].Fix != "entropy worker resume b" {
 		t.Errorf("explained as %v", hurdles)
 	}

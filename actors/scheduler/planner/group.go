@@ -214,7 +214,7 @@ func (p *Planner) move(e entry, name groupName) {
 	if to == nil {
 		to = p.addGroup(&group{name: name, queue: from.queue, tenant: from.tenant, spec: from.spec, priority: from.priority,
 			needs: slices.Clone(from.needs), nodes: from.nodes, roles: from.roles, gpus: from.gpus, excluded: from.excluded, failedOn: from.failedOn,
-			jobs: jobHeap{index: &p.queued}})
+			patient: from.patient, jobs: jobHeap{index: &p.queued}})
 	}
 	var key limit
 	if e.lane != nil {

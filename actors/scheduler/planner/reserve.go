@@ -152,9 +152,7 @@ func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
 			return time.Time{}, len(leases) + 1 // never: the worker is too small, or has lost resources
 		}
 		m.hold(leases[i], -1)
-		if at = leases[i].ends(); at.IsZero() {
-			at = time.Time{}
-		}
+		at = leases[i].ends()
 	}
 }
 
