@@ -7,12 +7,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// namesPeerChannel matches a condition that names the channel "failing", "slow" or "stuck", as in channel == "slow" or
+// namesPeerChannel matches a condition that names the channel "failing", "slow", "fast" or "stuck", as in channel == "slow" or
 // channel in ["slow"]. A rule with such a condition is called a remedy, and only remedies see the deviations from package
 // peers. Those deviations rest on the jobs of a single tenant, so a general rule for worker anomalies must not act on them.
-
 var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
-	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
+	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelFast + "|" + entropy.ChannelStuck + `)["']`)
 
 // HasRemedies reports whether any rule is a remedy: a rule for the failing workers, slow workers or stuck jobs that
 // package peers reports.

@@ -63,3 +63,12 @@ func TestRemediesStartNoStorm(t *testing.T) {
 		}
 	}
 }
+
+func TestARuleSeesThePeerChannelThatItNames(t *testing.T) {
+	for _, channel := range []string{entropy.ChannelFailing, entropy.ChannelSlow, entropy.ChannelFast, entropy.ChannelStuck} {
+		w := newWorld(t, fmt.Sprintf(`rules: [{name: %s, when: 'channel == %[1]q', do: {command: drain_worker}}]`, channel))
+		w.deviate("worker:w1", "attempt", channel)
+		w.pass(time.Minute)
+		w.want(channel + " suggest worker:w1")
+	}
+}
