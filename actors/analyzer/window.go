@@ -114,6 +114,8 @@ func (w *window) example(bucket uint8, id string) {
 	}
 	for i := range w.cases {
 		if w.cases[i] == "" || bucket > w.slowest[i] {
+			copy(w.cases[i+1:], w.cases[i:])
+			copy(w.slowest[i+1:], w.slowest[i:])
 			w.cases[i], w.slowest[i] = id, bucket
 			return
 		}
