@@ -93,7 +93,7 @@ func (c Config) Validate(targets notify.Config) error {
 		if !ok {
 			errs = append(errs, fmt.Errorf("approvals: notify has no target %q", name))
 		}
-		if slack = slack || ok && t.Kind != notify.Webhook; t.Kind != notify.Webhook {
+		if slack = slack || t.Kind == notify.Slack || t.Kind == notify.SlackWebhook; t.Kind != notify.Webhook {
 			continue
 		}
 		if u, err := url.Parse(c.URL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || u.RawQuery != "" {
@@ -175,14 +175,17 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 	}
 	until, who := x.Deadline.UTC().Format(time.RFC3339), a.named(x.Principal)
 	args := map[string]any{"to": target, "text": fmt.Sprintf("%s waits for approval until %s. %s asked for it.", what, until, who)}
-	if a.targets[target].Kind == notify.Webhook {
+	switch a.targets[target].Kind {
+	case notify.Email:
+		args["text"] = fmt.Sprintf("%s\n\nArguments: %s\n\nDetails: entropy actions show %s\nApprove: entropy actions approve %[3]s", args["text"], x.Spec.Args, x.ID)
+	case notify.Webhook:
 		link := func(verb entropy.ActionVerb) string {
 			return fmt.Sprintf("%s/v1/approvals/%s/%s/%s?key=%s", strings.TrimSuffix(a.conf.URL, "/"), url.PathEscape(target), x.ID, verb, a.sign(x.ID, target))
 		}
 		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args,
 			"on_failure": x.Spec.OnFailure, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
 			"approve": link(entropy.ActionApprove), "reject": link(entropy.ActionReject)}
-	} else {
+	default:
 		args["blocks"] = blocks(x, what, until, who)
 	}
 	raw, err := json.Marshal(args)

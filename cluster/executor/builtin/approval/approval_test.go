@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/entropytest"
@@ -176,5 +177,23 @@ func TestSettings(t *testing.T) {
 		if err := c.Validate(targets); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", c, err, want)
 		}
+	}
+}
+
+// An e-mail target needs no Slack settings, and is told how to approve.
+func TestAskByEmail(t *testing.T) {
+	w := start(t)
+	w.conf, w.targets = Config{Ask: []string{"mail"}}, map[string]notify.Target{"mail": {Kind: notify.Email}}
+	if err := w.conf.Validate(notify.Config{Targets: w.targets}); err != nil {
+		t.Error(err)
+	}
+	var sent string
+	w.notify = func(_ context.Context, task *executor.Task) (any, error) {
+		sent = string(task.Order.Args)
+		return "sent", nil
+	}
+	err := w.Deliver(t.Context(), w.request("a1", `,"approval":true`))
+	if err != nil || !strings.Contains(sent, "entropy actions approve a1") || strings.Contains(sent, "blocks") {
+		t.Errorf("%s, %v", sent, err)
 	}
 }
