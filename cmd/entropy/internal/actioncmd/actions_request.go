@@ -186,8 +186,12 @@ func (f *requestFlags) arguments(ctx context.Context, a *cli.App, command string
 	}
 	all := make(map[string]any)
 	if f.args != "" {
-		if err := json.Unmarshal([]byte(f.args), &all); err != nil {
+		var given map[string]json.RawMessage // decoding would round large integers
+		if err := json.Unmarshal([]byte(f.args), &given); err != nil {
 			return nil, cli.Usagef("--args is not a JSON object: %v", err)
+		}
+		for k, v := range given {
+			all[k] = v
 		}
 	}
 	types := argumentTypes{}
@@ -223,6 +227,9 @@ func readEnvelope(a *cli.App, file string) (json.RawMessage, error) {
 	all := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(b, &all); err != nil {
 		return nil, cli.Usagef("%s is not a valid envelope: %v", file, err).WithHint("see the example in docs/actions/overview.md")
+	}
+	if all == nil {
+		return nil, cli.Usagef("%s is not a valid envelope: it is null", file)
 	}
 	if all["id"] != nil || all["idempotency_key"] != nil {
 		return b, nil
