@@ -111,7 +111,7 @@ func (t *top) run(ctx context.Context, screen, keyboard *os.File) error {
 
 // keyNames maps the byte sequences of special keys to names. Longer sequences must come first.
 var keyNames = [][2]string{{"\x1b[A", "up"}, {"\x1bOA", "up"}, {"\x1b[B", "down"}, {"\x1bOB", "down"},
-	{"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "q"}, {"\x04", "q"}}
+	{"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "quit"}, {"\x04", "quit"}}
 
 // keysIn splits terminal input into keys. One read may contain several.
 func keysIn(said string) (keys []string) {
@@ -233,6 +233,8 @@ func (t *top) press(ctx context.Context, k string) bool {
 				t.message = entropy.AsError(err).Message
 			}
 		}
+	case k == "quit":
+		return false
 	case t.typing:
 		t.typed(k)
 	case k == "q" || k == "escape" && t.view == 'j':
@@ -257,6 +259,7 @@ func (t *top) typed(k string) {
 	switch k {
 	case "enter", "escape":
 		t.typing = false
+	case "up", "down":
 	case "back":
 		t.find = string([]rune(t.find)[:max(0, len([]rune(t.find))-1)])
 	default:

@@ -33,3 +33,16 @@ func TestTopWithSlowAttention(t *testing.T) {
 		}
 	})
 }
+
+func TestSpecialKeysInTopsSearch(t *testing.T) {
+	v := &top{view: 'j'}
+	for _, k := range keysIn("/q\x1b[Aü\x1b[B") {
+		v.press(t.Context(), k)
+	}
+	if v.find != "qü" {
+		t.Errorf("the search is for %q", v.find)
+	}
+	if v.press(t.Context(), keysIn("\x03")[0]) {
+		t.Error("Ctrl-C does not quit")
+	}
+}
