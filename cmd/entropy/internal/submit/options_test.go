@@ -141,3 +141,16 @@ func TestChangedKeepsTheCheckpointSignal(t *testing.T) {
 		t.Errorf("%+v, %v", sub.Spec.Checkpoint, err)
 	}
 }
+
+func TestNotifyOverridesTheScript(t *testing.T) {
+	script, line := new(pflag.FlagSet), new(pflag.FlagSet)
+	target := notifyFlag("ops")
+	script.Var(&target, "notify", "")
+	line.Var(new(notifyFlag), "notify", "")
+	if err := line.Set("notify", "me"); err != nil {
+		t.Fatal(err)
+	}
+	if err := override(script, line); err != nil || target != "me" {
+		t.Errorf("%q, %v", target, err)
+	}
+}

@@ -282,6 +282,9 @@ func override(dst, src *pflag.FlagSet) (err error) {
 			err = to.Value.(pflag.SliceValue).Replace(from.GetSlice())
 			return
 		}
+		if target, ok := to.Value.(*notifyFlag); ok {
+			*target = "" // Set rejects a second target
+		}
 		err = to.Value.Set(f.Value.String())
 	})
 	return err
