@@ -152,8 +152,10 @@ func (j *Journal) submit(ctx context.Context, r *request) error {
 // is idempotent: every call waits for the shutdown and returns the same error.
 func (j *Journal) Close() error {
 	j.closing.Do(func() {
-		close(j.quit)
+		// Close the queue first, so that it accepts no append after the committer has exited.
 		j.queue.close(entropy.Errorf(entropy.CodeUnavailable, "the journal is closed"))
+		close(j.quit)
+		j.queue.ring()
 	})
 	<-j.stopped
 	return j.closed
