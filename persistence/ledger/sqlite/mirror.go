@@ -45,13 +45,14 @@ func (l *Ledger) Rows(ctx context.Context, after, through uint64, limit, bytes i
 	}
 	var facts []ledger.Row
 	var s steps
+	left := bytes
 	readErr := l.eachFact(ctx, &entropy.LedgerFilter{After: after}, int64(through), func(a fact) bool {
 		r := ledger.Row{}
 		if r.LedgerEntry, err = a.entry(false); err == nil {
 			r.Prev, err = s.before(ctx, l.facts, a.event)
 		}
-		facts = append(facts, r)
-		return err == nil && len(facts) < limit && size(facts[len(facts)-1:]) < bytes
+		facts, left = append(facts, r), left-len(r.Event)
+		return err == nil && len(facts) < limit && left > 0
 	})
 	if err = errors.Join(err, readErr); err != nil || len(facts) == 0 {
 		return all, err
