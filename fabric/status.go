@@ -108,13 +108,13 @@ func busStatus(ctx context.Context, of *bus.Bus) *entropy.BusStatus {
 	return st
 }
 
-// journalStats returns the journal's metrics. Batch sizes are not kept as a histogram: divide Events by Commits to get
-// their mean.
+// journalStats returns the journal's metrics. The histogram of batch sizes has a count and a sum, but no buckets.
 func (c *Control) journalStats() telemetry.JournalStats {
 	st := c.journal.Stats()
 	h := telemetry.Histogram{Count: st.Commit.Count, Sum: st.Commit.Sum, Buckets: make(map[float64]uint64, len(st.Commit.Bounds))}
 	for i, bound := range st.Commit.Bounds {
 		h.Buckets[bound] = st.Commit.Counts[i]
 	}
-	return telemetry.JournalStats{Commits: st.Batches, Events: st.Events, CommitSeconds: h, QueuedAppends: st.Queue}
+	return telemetry.JournalStats{Commits: st.Batches, Events: st.Events, CommitSeconds: h, QueuedAppends: st.Queue,
+		BatchEvents: telemetry.Histogram{Count: st.Batches, Sum: float64(st.Events)}}
 }
