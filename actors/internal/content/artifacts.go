@@ -60,7 +60,7 @@ func (s *Service) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time, s
 		if err == nil {
 			content.Close()
 		}
-		s.cfg.Logger.Error("cannot store the content of an artifact", "name", a.Name, "sha256", a.SHA256)
+		s.cfg.Logger.Error("an artifact's content is missing or has the wrong size", "name", a.Name, "sha256", a.SHA256)
 		return nil
 	}
 	if err != nil {

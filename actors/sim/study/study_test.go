@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/xml"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -127,7 +128,8 @@ func TestSmallTraces(t *testing.T) {
 	pre := Workload{row("victim", 0, 1000, 0), row("urgent1", 900, 1000, 0), row("urgent2", 1800, 1000, 0)}
 	pre[1].Priority, pre[2].Priority = 90, 90
 	results, sum := mustRun(t, pre, Config{Workers: 1, Scheduling: entropy.Policy{PreemptPriority: &urgent}, Grace: s(5)})
-	if results[0].End != s(3905) || results[0].Lost != s(905) || (sum.Utilization-3000./3905) > 1e-9 || (sum.Wasted-905./3905) > 1e-9 || sum.MeanSlowdown < (3.905+1.005+1.1)/3-1e-3 {
+	if results[0].End != s(3905) || results[0].Lost != s(905) || math.Abs(sum.Utilization-3000./3905) > 1e-9 ||
+		math.Abs(sum.Wasted-905./3905) > 1e-9 || sum.MeanSlowdown < (3.905+1.005+1.1)/3-1e-3 {
 		t.Errorf("preempted: %+v %+v", results[0], sum)
 	}
 	_, sum = mustRun(t, pre, Config{Workers: 1, Scheduling: entropy.Policy{PreemptPriority: &urgent}, Grace: s(5), Checkpoint: s(100)})

@@ -27,7 +27,7 @@ type Config struct {
 
 // Ledger is the subset of the ledger that a prune uses. The ledger's rows refer to the journal's events.
 type Ledger interface {
-	// Consumed returns the journal sequence number up to which all consumers have read the ledger.
+	// Consumed returns the journal sequence number up to which the analyzer and the ClickHouse mirror have read the ledger.
 	Consumed(ctx context.Context) (seq uint64, err error)
 	// Summarize updates the summary of past events that the analyzer loads at startup. Call it before removing events.
 	Summarize(ctx context.Context) error
