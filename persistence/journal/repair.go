@@ -302,6 +302,7 @@ func (p *repair) copyBases() error {
 	return p.old.each(p.ctx, "SELECT b.no, b.version, b.record, b.crc, n.name FROM base b JOIN entity n ON n.no = b.no ORDER BY b.no",
 		nil, func(row []driver.Value) error {
 			no, name, record, spec := num(row[0]), str(row[4]), str(row[2]), ""
+			replaced := false // a late result has replaced the job record that the checksum covered
 			if kind, _ := entropy.SplitEntity(name); kind == entropy.KindJob {
 				s, err := storedJob(p.ctx, p.old, no)
 				if err != nil || s == nil {
@@ -309,10 +310,10 @@ func (p *repair) copyBases() error {
 					return nil //nolint:nilerr // its state is damaged, and its events are in the archive
 				}
 				if spec = s.spec; record == "" {
-					record = s.record
+					record, replaced = s.record, s.recorded > uint64(num(row[1]))
 				}
 			}
-			if baseCRC(name, uint64(num(row[1])), record, spec) != num(row[3]) {
+			if !replaced && baseCRC(name, uint64(num(row[1])), record, spec) != num(row[3]) {
 				p.Missing++
 				return nil
 			}

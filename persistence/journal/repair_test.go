@@ -107,3 +107,42 @@ func TestScrub(t *testing.T) {
 		t.Errorf("a damaged one: %v, %v", err, j.Damage())
 	}
 }
+
+// A result that arrives after a finished job's events were removed makes its record newer than its snapshot.
+func TestRepairAfterALateResult(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "journal.db")
+	j, k := open(t, Config{Path: path, unsafe: true}), newTracker("a")
+	must(t, j, k.submit(t, spec()))
+	must(t, j, k.assign(t, "w1", 1))
+	must(t, j, k.ack(t))
+	l := k.lease()
+	for k.job.Version < recordEvery-4 {
+		must(t, j, k.lose(t))
+		must(t, j, k.reattach(t, l))
+	}
+	must(t, j, k.lose(t))
+	must(t, j, k.change(t, entropy.Cancel{}))
+	if k.job.Version != recordEvery-1 {
+		t.Fatalf("the event after version %d will not write a record", k.job.Version)
+	}
+	upto := j.Seq()
+	for i := range 400 {
+		must(t, j, newTracker(fmt.Sprint("b", i)).submit(t, spec()))
+	}
+	if r, err := j.Cut(t.Context(), Cut{Upto: j.Seq()}); err != nil || r.Seq < upto {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	must(t, j, k.change(t, entropy.Complete{WorkerID: l.WorkerID, Completion: entropy.Completion{JobID: "a",
+		AssignmentID: l.AssignmentID, SpoolID: "spool-1", CompletionSeq: 1, Outcome: entropy.OutcomeSucceeded, ExitCode: new(0)}}))
+	if err := j.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Repair(t.Context(), path, path+".new"); err != nil || r.Missing != 0 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	verifiedFile(t, path+".new")
+	if got, err := open(t, Config{Path: path + ".new"}).Job(t.Context(), "a"); err != nil || got.State != k.job.State || got.Version != k.job.Version {
+		t.Errorf("%+v, %v; want %+v", got, err, k.job)
+	}
+}
