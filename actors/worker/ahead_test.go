@@ -12,7 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// attaching is a fake control plane that accepts attachments, unless reject is set.
+// attaching is a fake control plane that accepts attachments: small logs and artifacts that a worker sends inside a
+// job's completion instead of uploading them. If the reject field is set, it supplies the reply to them instead.
 type attaching struct {
 	*fabric
 	reject func() (entropy.Verdict, error) // if nil, attachments are stored
@@ -88,7 +89,8 @@ func assignments(ids ...string) (as []entropy.Assignment) {
 	return as
 }
 
-// A job that was claimed ahead can take only a slot that another job has vacated. Claims do not count that slot as free.
+// A worker may prefetch jobs ("claim ahead"). A prefetched job can start only in a slot whose previous job has just
+// ended. That slot is kept for it, so the worker does not count the slot as free when it asks for more jobs.
 func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	s, now := newSlots(3), time.Now()
 	s.reserve(assignments("a", "b"))
@@ -113,8 +115,8 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	}
 }
 
-// downgraded is a fake control plane that supports claiming ahead at the first registration, and then behaves like an
-// older release.
+// downgraded is a fake control plane that offers job prefetching (ClaimRequest.Ahead) at the first registration only.
+// It rejects every request to prefetch, as an older release would.
 type downgraded struct{ *fabric }
 
 func (f downgraded) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
@@ -137,7 +139,7 @@ func TestWorkerFollowsAnOlderControlPlane(t *testing.T) {
 	f.awaitDone(t, f.submit("a", script("true")), f.submit("b", script("true")))
 }
 
-// lingering is an executor that batches exits for the longest time allowed.
+// lingering is an executor whose gatherExits sends its delay argument on a channel, and then blocks until it is canceled.
 type lingering struct {
 	executor
 	called chan time.Duration

@@ -24,8 +24,8 @@ func TestCallsOfAJob(t *testing.T) {
 	})
 }
 
-// proves W-2: a short queue of results is left to one sender, so that they share a call. A long queue is split among
-// several senders.
+// proves W-2: extra senders, which call takeMany, take nothing from a short queue of results. The main sender can then
+// deliver them all in one call. A long queue is split among several senders.
 func TestFewItemsAreLeftToOne(t *testing.T) {
 	t.Parallel()
 	q := newQueue[int]()

@@ -89,7 +89,7 @@ func TestAgentKilled(t *testing.T) {
 	}
 	_ = cmd.Wait()
 
-	f := newFabric(t) // the control plane remembers what it had granted
+	f := newFabric(t) // the new fake control plane starts with the killed agent's assignments
 	for id, spec := range doomedJobs(dir) {
 		f.byID[entropy.AssignmentID(id)] = &fakeJob{spec: spec, job: entropy.JobID("job-" + id), id: entropy.AssignmentID(id), acked: true, expires: time.Now().Add(f.ttl)}
 	}

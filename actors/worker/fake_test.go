@@ -18,8 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// fabric is a fake, in-memory control plane that follows the protocol: it expires leases, remembers claims, and decides
-// on completions by assignment. Faults are injected per operation.
+// fabric is a fake, in-memory control plane that follows the worker protocol. It records when each lease expires, gives
+// a repeated claim the same reply, and remembers its verdict on each assignment's result. Faults are injected per
+// operation.
 type fabric struct {
 	ttl, interval, ackTimeout time.Duration
 	deduct                    time.Duration // deduction from the lease time, sent in every heartbeat reply
@@ -463,7 +464,8 @@ func (f *fabric) StageArtifacts(_ context.Context, _ entropy.JobID, a entropy.As
 	}
 }
 
-// splice writes b into the buffer have at offset, unless that would leave a gap.
+// splice writes b into a buffer at offset and returns the buffer. It skips a write that would leave a gap or would not
+// extend the buffer.
 func splice(have, b []byte, offset int64) []byte {
 	if offset > int64(len(have)) || offset+int64(len(b)) <= int64(len(have)) {
 		return have

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A worker pauses to batch exits only if it runs many jobs and its last batch was small.
+// A worker pauses so that it can report more finished jobs in one batch. It does so only if it runs many jobs and its
+// last batch was small.
 func TestGatherFor(t *testing.T) {
 	for _, c := range []struct {
 		exits, running int

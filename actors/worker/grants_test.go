@@ -16,13 +16,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// granting is a fake control plane that answers the first claim with the grants a, b and c for one slot. Each job logs
-// its start, and runs until the test opens the gate.
+// granting is a fake control plane that hands out grants: assignments that a worker may start without an ACK. It
+// answers the first claim with the grants a, b and c, which share one slot. Each job logs its start, and runs until the
+// test calls openGate.
 type granting struct {
 	*fabric
 	dir    string
 	grants []entropy.Assignment
-	reply  func() error // runs before each reply to that claim; an error simulates a lost reply
+	reply  func() error // runs before each reply to the first claim; an error simulates a lost reply
 	obeyed uint64       // version of the directives that the worker has applied; guarded by mu
 }
 
@@ -81,7 +82,8 @@ func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.
 	return reply, err
 }
 
-// recall recalls the grants of the first claim, and waits until the worker has applied that directive.
+// recall tells the worker to give back the jobs of its first claim that it has not started. It waits until the worker
+// has applied that directive.
 func (g *granting) recall(t *testing.T) {
 	g.do(func() { g.version++ })
 	g.await(t, "the recall", func() bool { return g.obeyed == g.version })
@@ -106,7 +108,8 @@ func (g *granting) openGate(t *testing.T) {
 	}
 }
 
-// finish checks that each grant either ran once or was returned. The last argument is the maximum number that may have run.
+// finish lets the jobs end, and checks that each either ran once or was given back to the control plane. The last
+// argument is the maximum number of jobs that may have run.
 func (g *granting) finish(t *testing.T, most int) {
 	t.Helper()
 	g.openGate(t)
@@ -125,7 +128,8 @@ func (g *granting) finish(t *testing.T, most int) {
 	}
 }
 
-// proves J-14, W-8: a grant starts once or is returned, for commands and for Go handlers.
+// proves J-14, W-8: a grant (an assignment that needs no ACK before it starts) either starts once or is given back to
+// the control plane. This holds for commands and for Go handlers.
 func TestGrantStartsOrReturns(t *testing.T) {
 	t.Parallel()
 	for name, scenario := range map[string]func(*testing.T, *granting){
@@ -154,10 +158,11 @@ func recallOvertakesGrants(t *testing.T, g *granting) {
 	g.finish(t, 0)
 }
 
-// A grant's start deadline counts from the first try of the claim, not from the try that is answered.
+// grantsArriveLate drops the replies to a claim until the deadline for starting its jobs has passed. No job may start,
+// because the deadline counts from the first try of the claim, not from the try that is answered.
 func grantsArriveLate(t *testing.T, g *granting) {
 	for i := range g.grants {
-		g.grants[i].AckTimeout = entropy.Duration(2 * time.Second) // the safety margin takes one of these seconds
+		g.grants[i].AckTimeout = entropy.Duration(2 * time.Second) // leaves under 1 s after the worker's safety margin
 	}
 	var first time.Time
 	g.reply = func() error {
@@ -173,7 +178,8 @@ func grantsArriveLate(t *testing.T, g *granting) {
 	g.finish(t, 0)
 }
 
-// A worker that stops returns its grants. The next agent delivers the result of the one that ran.
+// stopWithGrants checks that a worker that shuts down gives back the jobs that it has not started. After a restart, it
+// delivers the result of the one job that did run.
 func stopWithGrants(t *testing.T, g *granting) {
 	n, stopped := g.start(t), make(chan error)
 	go func() { stopped <- n.stop() }()
@@ -187,7 +193,8 @@ func stopWithGrants(t *testing.T, g *granting) {
 	g.finish(t, 1)
 }
 
-// proves W-8: the grants that waited in a killed supervisor are returned, and the one that ran is not.
+// proves W-8: if the supervisor is killed, the jobs that were queued in it are given back to the control plane. The job
+// that had already started is not given back.
 func TestGrantsOfAKilledSupervisor(t *testing.T) {
 	t.Parallel()
 	g := newGranting(newFabric(t), t.TempDir(), false)
@@ -209,7 +216,8 @@ func grantedAgent(dir string) {
 	os.Exit(1)
 }
 
-// proves W-8, L-5: the next agent adopts the running grant. Grants that are not listed in its registration never start.
+// proves W-8, L-5: after an agent is killed, the next agent adopts the job that is running. A queued job that the new
+// agent does not list when it registers never starts.
 func TestGrantsOfAKilledAgent(t *testing.T) {
 	t.Parallel()
 	g := newGranting(newFabric(t), t.TempDir(), false)

@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// storeProject stores a project with enough files to be mounted. Each has the content "old".
+// storeProject stores a project with so many files that a worker mounts it, if it can, instead of copying it. Each file
+// has the content "old".
 func (f *fabric) storeProject() *entropy.Tree {
 	var m tree.Manifest
 	var files []entropy.Input

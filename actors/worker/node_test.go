@@ -259,8 +259,8 @@ func TestInputs(t *testing.T) {
 	})
 }
 
-// proves W-6: the upload of a running job's log continues past the part that the size limit drops. The final log lacks
-// only that part.
+// proves W-6: when a running job's log exceeds the size limit, the worker drops the middle but keeps uploading the
+// newest output. The final log lacks only the dropped part.
 func TestLongLogIsShippedLive(t *testing.T) {
 	f := newFabric(t)
 	startNode(t, Config{Service: f, Exec: true, MaxLog: 16 << 10})
@@ -301,9 +301,9 @@ func TestEmptyInputDirectories(t *testing.T) {
 	})
 }
 
-// proves W-4, W-7, H-11: the worker acts on each verdict. It tries again after "retry" and "reupload", and fails the
-// attempt after the third bad upload. A result that the control plane does not recognize is shown as parked, and is
-// resent later.
+// proves W-4, W-7, H-11: the worker acts on each verdict that the control plane gives on a result. It tries again after
+// "retry" and "reupload", and fails the attempt if the uploads keep being rejected. If the control plane does not know
+// the assignment, the worker keeps the result, counts it in Stats.Parked, and resends it later.
 func TestVerdicts(t *testing.T) {
 	f := newFabric(t)
 	var mu sync.Mutex

@@ -135,8 +135,8 @@ func TestContractDuringOutage(t *testing.T) {
 	})
 }
 
-// proves L-2, H-3: the deduction in a heartbeat reply is subtracted from the trust deadline, so a job can be stopped
-// even while heartbeats succeed.
+// proves L-2, H-3: the worker shortens each lease renewal by HeartbeatReply.Deduct. A job that must not outlive its
+// lease can therefore be stopped even while heartbeats succeed.
 func TestContractByAShortAnswer(t *testing.T) {
 	f := newFabric(t)
 	f.ttl = 2500 * time.Millisecond

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 )
 
-// pacerWithJob returns the pacer of a new host on which the assignment "a" started at time 0.
+// pacerWithJob returns a pacer, which decides when jobs are asked to save a checkpoint. It has no history of host
+// failures, and one assignment, "a", that started at time 0.
 func pacerWithJob(members, rank int) *pacer {
 	p := newPacer()
 	p.resume(pacerState{}, "boot-1", 0, true)

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// waking is a fake control plane that can end a claim early, and can report pending tunnels in heartbeat replies.
+// waking is a fake control plane with two ways to make an idle worker resume polling: it can answer a waiting claim
+// early, and it can report pending tunnels in a heartbeat reply.
 type waking struct {
 	*fabric
 	withdraw chan struct{}

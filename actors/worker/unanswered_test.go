@@ -33,7 +33,8 @@ func (f *fabric) wantRuns(t *testing.T, j *fakeJob, file, runs string, verdict e
 	})
 }
 
-// proves W-4: a job whose ACK was committed runs once, although the session ended before the answer.
+// proves W-4: the control plane records a job's ACK, but the worker has to register again before it gets the reply. The
+// job still runs exactly once.
 func TestUnansweredAckIsRepeated(t *testing.T) {
 	t.Parallel()
 	for name, inputs := range map[string]bool{"plain": false, "with inputs": true} {
@@ -57,7 +58,8 @@ func TestUnansweredAckIsRepeated(t *testing.T) {
 	}
 }
 
-// proves W-4: the next agent starts a job that was acknowledged and never started, unless a reboot makes that uncertain.
+// proves W-4: a restarted agent starts a job that its predecessor had acknowledged but not started. After a reboot it
+// does not, because it cannot be sure that the job never ran.
 func TestNextAgentStartsAnAcceptedJob(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

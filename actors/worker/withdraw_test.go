@@ -38,7 +38,7 @@ func TestCancelBesideTheRun(t *testing.T) {
 	a, b := f.submit("a", waits), f.submit("b", sends)
 	f.await(t, "a fetch and an upload", func() bool { return a.acked && f.calls["blob"] > 0 && f.calls["stage"] > 0 })
 	f.stop("a", entropy.ReasonCancel)
-	f.stop("b", entropy.ReasonPreempt) // b has already exited, so preempting it would free nothing
+	f.stop("b", entropy.ReasonPreempt) // b has already exited, so a preemption must not interrupt its upload
 	f.awaitDone(t, a)
 	var before int
 	f.do(func() { before = f.calls["stage"] })

@@ -41,7 +41,8 @@ func TestActionTransitionMatrix(t *testing.T) {
 	golden.Check(t, "testdata/action_transitions.golden", []byte(b.String()))
 }
 
-// life drives one action through its lifecycle. It applies the events of each decision and checks that they replay correctly.
+// life drives one action through its lifecycle. It applies the events that each operation produces, and checks that
+// replaying them rebuilds the same action.
 type life struct {
 	t      *testing.T
 	a      *actions.Action
@@ -61,7 +62,7 @@ func newLife(t *testing.T, attrs string) *life {
 	return l
 }
 
-// do applies the events of a decision.
+// do takes the results of an operation on the action. It fails the test on an error, and otherwise applies the events.
 func (l *life) do(events []core.Event, err error) {
 	l.t.Helper()
 	if err != nil {
@@ -172,7 +173,7 @@ func TestActionOneExecutor(t *testing.T) {
 	l.verdict(l.say(succeeded, "t0", "e1", "r5"), actions.ReportRefused)
 	l.wants(actions.ActionAccepted)
 	l.verdict(l.say(started, "t1", "e1", "r6"), actions.ReportAccepted)
-	l.verdict(l.say(accepted, "t1", "e1", "r7"), actions.ReportSuperseded) // the executor has forgotten that it started this attempt
+	l.verdict(l.say(accepted, "t1", "e1", "r7"), actions.ReportSuperseded) // refused, because e1 has already started t1
 	version := l.a.Version
 	l.verdict(l.say(progress, "t1", "e1", "r8"), actions.ReportAccepted)
 	if l.a.Version != version {
@@ -189,8 +190,8 @@ func TestActionOneExecutor(t *testing.T) {
 	}
 }
 
-// proves H-6: a late success from an abandoned attempt counts if the action has not ended. A late failure is only
-// recorded as evidence. Each report is evaluated once.
+// proves H-6: a late success from an abandoned attempt counts if the action has not ended. A late failure is recorded
+// on its attempt, but does not change the action's state. Each report is evaluated once.
 func TestActionLateResults(t *testing.T) {
 	retried := `{"command":"c","ttl_sec":600,"timeout_sec":10,"retry":{"max":3,"initial":"1s","cap":"1s"}}`
 	lost := func(t *testing.T) *life {
@@ -457,8 +458,8 @@ func TestReadActionReport(t *testing.T) {
 	}
 }
 
-// proves A-2, A-3: an order passes every field of the request to the executor unchanged, but the request cannot set the
-// order's own fields, such as attempt_id.
+// proves A-2, A-3: an order, the message that tells an executor to run an action, carries every field of the request
+// unchanged. The request cannot set the order's own fields, such as attempt_id.
 func TestOrderHasTheRequest(t *testing.T) {
 	l := newLife(t, `{"command":"c","args":{"a":1},"ttl_sec":100,"batch":[7],"attempt_id":"forged","Attempt_ID":"forged","heartbeat_m\u017f":1}`).issue("t1")
 	o, e, ok := l.a.Order(l.now)
@@ -485,7 +486,7 @@ func TestReportOfTheActionAlone(t *testing.T) {
 			t.Errorf("%s by %s is %s (%s), want %s", typ, executor, v.Verdict, v.Message, want)
 		}
 	}
-	say(succeeded, "e1", actions.ReportRefused) // no order was issued
+	say(succeeded, "e1", actions.ReportRefused) // no attempt has been issued yet
 	l.issue("t1")
 	say(started, "e1", actions.ReportAccepted)
 	say(succeeded, "e2", actions.ReportRefused)
@@ -618,7 +619,7 @@ func (w *walk) check() {
 		return
 	}
 	end := *w.a
-	end.Version, end.Attempts = 0, nil // evidence events may still change these fields
+	end.Version, end.Attempts = 0, nil // late reports may still change these fields after the action has ended
 	if text := actionText(w.t, end); w.ended == "" {
 		w.ended = text
 	} else if text != w.ended {

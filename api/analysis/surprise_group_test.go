@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// proves E-5: deviations are grouped if they share a case or an entity's step, or affect one step of many entities in
-// the same way. Deviations that are weeks apart or concern different steps are not grouped.
+// proves E-5: deviations (detected anomalies) form one group if they have the same correlation ID, or the same entity
+// and step. So do those that affect one step of many entities in the same way. Otherwise, deviations that are weeks
+// apart or concern different steps are not grouped.
 func TestGroupDeviations(t *testing.T) {
 	at := time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
 	found := func(entity, step, channel, direction, id string, days int, bits float64) Deviation {
@@ -37,7 +38,7 @@ func TestGroupDeviations(t *testing.T) {
 	}
 }
 
-// proves E-5: a deviation is grouped with an earlier one of the same step that was still open when it was detected.
+// proves E-5: two deviations of the same step are grouped if the second was detected before the first had ended.
 func TestGroupWhileItLasts(t *testing.T) {
 	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
 	ended := at.AddDate(0, 0, 21)

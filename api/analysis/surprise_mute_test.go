@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// proves E-5: a mute covers only the entities that it selects, and applies once, weekly or yearly.
+// proves E-5: a mute, which silences anomalies for a period, covers only the entities and steps that it selects. The
+// period applies once, or repeats weekly or yearly.
 func TestMute(t *testing.T) {
 	at := func(s string) time.Time {
 		v, err := time.Parse("2006-01-02 15:04", s)

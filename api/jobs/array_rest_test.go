@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// proves J-10: the pieces of a large array contain each index once, and replaying the array's events rebuilds its record.
+// proves J-10: the jobs of a large array are created in batches, which together contain each index once. Replaying the
+// array's events rebuilds its record.
 func TestPiecesOfAnArray(t *testing.T) {
 	t.Parallel()
 	const first, last = 7, 7 + jobs.MaxArray

@@ -7,7 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// proves that an array does not inherit the retries of a pruned array that had its ID.
+// proves that an array that reuses the ID of a pruned array does not count that array's retries as its own.
 func TestRetriesFilterSkipsOlderArrays(t *testing.T) {
 	now := time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
 	array := &jobs.Job{ID: "sweep", Array: &jobs.ArraySummary{}, CreatedAt: now}

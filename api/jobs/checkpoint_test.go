@@ -61,7 +61,7 @@ func TestCheckpointManifestRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Packs[1].Size = 12 // chunk 1 ends at 12
+	m.Packs[1].Size = 12 // make the pack large enough for chunk 1; b still has the size 11
 	if _, err := jobs.DecodeCheckpointManifest(b); core.ErrorCode(err) != core.CodeInvalid {
 		t.Errorf("a chunk beyond its pack: %v", err)
 	}

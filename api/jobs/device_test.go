@@ -86,7 +86,7 @@ func TestDeviceSetAside(t *testing.T) {
 	usable("1") // the operator's choices survive the registration
 	r.Nonce, r.Devices[1].Fault = "n3", "4 errors"
 	registered(t, w, r)
-	usable("") // the fault that the operator chose to ignore has changed
+	usable("") // resuming GPU 1 overrode only its old fault, not this new one
 	mark(jobs.WorkerResume, "0", 1)
 	usable("0")
 	if _, err := w.MarkDevice(jobs.WorkerResume, core.Operation{Device: "2"}, now); core.ErrorCode(err) != core.CodeConflict {

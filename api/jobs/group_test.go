@@ -130,7 +130,7 @@ func TestArrayState(t *testing.T) {
 	}
 }
 
-// proves P-2: applying an array's submission event rebuilds its document.
+// proves P-2: applying an array's submission event rebuilds the array's stored state.
 func TestArrayDocument(t *testing.T) {
 	g, err := jobs.NewGroup([]jobs.Submission{{ID: "a", Spec: groupSpec("up:end"), Array: &jobs.ArraySpec{First: 3, Last: 5}}}, "admin:x", time.Now())
 	if err != nil {

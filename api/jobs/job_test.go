@@ -71,7 +71,7 @@ func TestJobJSON(t *testing.T) {
 	}
 }
 
-// A job's JSON shows its representative attempt, which need not be the newest.
+// A job's JSON shows the attempt that produced its result, even if a newer attempt was assigned and then revoked.
 func TestJobJSONShowsTheAttemptThatCounts(t *testing.T) {
 	var v struct {
 		AssignmentID core.AssignmentID `json:"assignment_id"`

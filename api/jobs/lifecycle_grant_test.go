@@ -86,7 +86,9 @@ func TestCanceledGrantAwaitsItsWorker(t *testing.T) {
 	}
 }
 
-// The result arrives 300 ms after the grant. The job ran from 100 to 120 ms.
+// A job that starts without an ACK (a grant) reports its start and end times with its result. In this test it runs from
+// 100 to 120 ms after its assignment, and the result arrives at 300 ms. If clock skew puts the reported times outside
+// those 300 ms, the run keeps its duration but is recorded as ending when the result arrived.
 func TestTimesOfAGrant(t *testing.T) {
 	const ms = time.Millisecond
 	for skew, want := range map[time.Duration]time.Duration{0: 120 * ms, time.Hour: 300 * ms, -time.Hour: 300 * ms, -110 * ms: 300 * ms} {

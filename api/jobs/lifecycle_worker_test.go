@@ -22,7 +22,7 @@ func registration(nonce, boot string) jobs.Registration {
 		Labels: map[string]string{"zone": "a"}, Handlers: []string{"sum"}, Inventory: []jobs.Held{{JobID: "j", AssignmentID: "a"}}}
 }
 
-// registered decides a registration and applies the resulting events to w.
+// registered calls w.Register and applies the resulting events to w.
 func registered(t *testing.T, w *jobs.Worker, r jobs.Registration) (rebooted bool) {
 	t.Helper()
 	events, rebooted, err := w.Register(r, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -64,7 +64,8 @@ func TestWorkerTransitionMatrix(t *testing.T) {
 	}
 }
 
-// proves L-5: incarnations only increase, a repeated registration gets the same incarnation, and a reboot is detected.
+// proves L-5: each new registration increases the worker's incarnation number, but a retry of the same registration
+// does not. A reboot is detected.
 func TestRegister(t *testing.T) {
 	w := &jobs.Worker{ID: "w"}
 	if registered(t, w, registration("n1", "b1")) {

@@ -280,7 +280,7 @@ func TestFirstMemberDecides(t *testing.T) {
 	}
 }
 
-// A script that requeues itself at its time limit runs again, although the other nodes report the limit.
+// A multi-node batch script that requeues itself at its time limit runs again, even though the other nodes report a timeout.
 func TestRequeueOutweighsTimeLimit(t *testing.T) {
 	r := newSeveral(t, 1, make(map[string]int))
 	r.job.Spec.Nodes.Launch, r.job.Spec.Batch = jobs.LaunchFirst, new(jobs.Batch)

@@ -30,7 +30,7 @@ func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
 	return jobs.Preempt{AssignmentID: id, Message: message}
 }
 
-// asActor turns a new job into an actor that has a parent, receives messages and snoozes.
+// asActor turns a new job into an actor. It then has a parent job, receives messages, and may ask to run again later (snooze).
 func (r *randomJob) asActor() {
 	r.spec.Actor, r.lineage = true, &jobs.Lineage{Parent: "p", Ancestors: []core.JobID{"p"}}
 	r.hash = must(r.spec.SpecHash())

@@ -430,8 +430,8 @@ func (r *randomJob) checkState(t fataler, before jobs.State) {
 	r.checkCheckpoints(t)
 }
 
-// checkCheckpoints checks that the job keeps no more checkpoints than its policy allows, and that their order matches
-// the next attempt's preference.
+// checkCheckpoints checks that the job keeps no more checkpoints than its policy allows, and that they are sorted
+// oldest first. The next attempt relies on that order to try the newest first.
 func (r *randomJob) checkCheckpoints(t fataler) {
 	t.Helper()
 	kept := r.job.Checkpoints

@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// proves J-7: the backoff doubles to its cap, with jitter in the upper half of each span
+// proves J-7: the backoff doubles with each attempt until it reaches its cap. Jitter puts the actual delay between half
+// of the backoff and all of it.
 func TestDelay(t *testing.T) {
 	p := jobs.RetryPolicy{Backoff: core.Duration(time.Second), BackoffCap: core.Duration(time.Minute)}
 	for n, span := range map[int]time.Duration{-1: time.Second, 0: time.Second, 1: time.Second, 2: 2 * time.Second, 3: 4 * time.Second, 6: 32 * time.Second,

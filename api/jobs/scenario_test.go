@@ -35,7 +35,7 @@ type scenario struct {
 	out     strings.Builder
 }
 
-// proves H-1, J-4, J-6, J-7, J-11, J-12 and the table, one script each
+// proves H-1, J-4, J-6, J-7, J-11, J-12 and the state transition table, each with a script in testdata/scenarios.
 func TestScenarios(t *testing.T) {
 	paths, err := filepath.Glob("testdata/scenarios/*.txt")
 	if err != nil || len(paths) < 8 {

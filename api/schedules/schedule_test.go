@@ -41,7 +41,7 @@ func TestDue(t *testing.T) {
 	for _, c := range []struct {
 		catchUp schedules.CatchUp
 		most    int
-		after   time.Duration // time from Schedule.Mark to now
+		after   time.Duration // time since Schedule.Mark, up to which all runs have been fired or skipped
 		fire    string        // times that fire, in minutes after Schedule.Mark
 		missed  string        // missed times, as "COUNT FIRST-LAST"
 	}{
@@ -235,8 +235,8 @@ func TestScheduleCreateAgain(t *testing.T) {
 	}
 }
 
-// proves H-12 (delays and deadlines): while the wall clock is not trusted, delays and deadlines do not expire, but
-// backoffs still do.
+// proves H-12 (delays and deadlines): after the wall clock has jumped (Wake.Unsettled), a job's NotBefore and NotAfter
+// times do not take effect. Retry backoffs and queue timeouts still expire.
 func TestWakeUnsettled(t *testing.T) {
 	at, before := scheduleNoon, scheduleNoon.Add(-time.Hour)
 	for name, c := range map[string]struct {
@@ -266,7 +266,7 @@ func TestWakeUnsettled(t *testing.T) {
 	}
 }
 
-// A schedule requests the action in its envelope once for each scheduled time.
+// A schedule can hold an action request instead of a job. It then makes that request once for each scheduled time.
 func TestScheduledAction(t *testing.T) {
 	spec := schedules.ScheduleSpec{Name: "nightly", Cron: "@daily", Action: json.RawMessage(`{"entity_id":"db:1","extra":7,"attrs":{"command":"backup"}}`)}
 	if err := spec.Validate(); err != nil {

@@ -30,7 +30,8 @@ func secretsOf(data string) []string {
 	return []string{data + "/admin.token", data + "/ca.key", data + "/journal.db", w + "/worker.key", w + "/worker-state/spool.log", w + "/worker-state/guards.json"}
 }
 
-// whatIsRead runs the reads script as a job while another job is running, and returns the paths that the script could read.
+// whatIsRead submits the script in the constant "reads" while another job is running, and returns the paths that the
+// script could read.
 func whatIsRead(t *testing.T, r *role, b *bench, data string) []string {
 	t.Helper()
 	other := strings.TrimSpace(b.ok(t, "submit", "--env", "KEY=secret", "--", "sh", "-c", `umask 0; echo mine > file; pwd; exec sleep 600`))
@@ -44,8 +45,8 @@ func whatIsRead(t *testing.T, r *role, b *bench, data string) []string {
 }
 
 // proves S-4, S-5: if the worker runs as root, a job cannot read the files or the environment of the control plane, the
-// worker or another job, even under a single `entropy up`. With an older data directory whose jobs ran as root, jobs
-// still do, and doctor reports it.
+// worker or another job, even under a single `entropy up`. With a data directory from an older release, jobs keep
+// running as root by default, and `entropy doctor` reports that.
 func TestJobsReadNothingOfOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts processes")

@@ -8,7 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Tokens returns one token that is valid on the bus and two that are not.
+// Tokens returns one token that gives access to the NATS message bus and two that do not.
 func (f *fakeService) Tokens(context.Context) ([]entropy.TokenInfo, error) {
 	return []entropy.TokenInfo{{ID: "1", Role: entropy.RoleViewer, Name: "screen", State: entropy.TokenActive},
 		{ID: "2", Role: entropy.RoleViewer, Name: "gone", State: entropy.TokenRevoked}, {ID: "3", Role: entropy.RoleAdmin, State: entropy.TokenActive}}, nil

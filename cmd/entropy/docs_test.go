@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// referenceDir holds the generated command reference, from the root of the repository.
+// referenceDir is the directory of the generated command reference, relative to the root of the repository.
 const referenceDir = "docs/reference/cli"
 
 // filesIn returns the contents of the files in a directory, by name.

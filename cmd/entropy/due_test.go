@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves E-4: due times are listed in the requested time zone and as of the requested time. Invalid arguments are reported.
+// proves E-4: `entropy due` lists when recurring events are expected, in the time zone of --zone and as of the time of
+// --at. Invalid arguments are reported.
 func TestDueCommand(t *testing.T) {
 	var events strings.Builder
 	for d := range 40 { // 09:00 in Berlin, across the start of daylight saving time on 29 March

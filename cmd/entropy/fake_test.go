@@ -318,7 +318,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// errNoRoute is the answer of a control plane that lacks a feature.
+// errNoRoute is the error that a control plane returns for an API endpoint that it lacks.
 var errNoRoute = entropy.Errorf(entropy.CodeNotFound, "no such route")
 
 func (f *fakeService) Attention(context.Context) (entropy.Attention, error) {

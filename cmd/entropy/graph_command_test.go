@@ -107,7 +107,7 @@ func TestGraphBoltBadInput(t *testing.T) {
 	}
 }
 
-// proves E-8, E-4: without a file, the graph and the due times come from the control plane.
+// proves E-8, E-4: without --events, `entropy graph` and `entropy due` get their data from the control plane.
 func TestGraphAndDueOfTheControlPlane(t *testing.T) {
 	for _, tt := range []struct {
 		args string

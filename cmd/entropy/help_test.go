@@ -47,7 +47,7 @@ func TestRootHelp(t *testing.T) {
 	}
 }
 
-// proves that --version prints what the command version prints, in every format.
+// proves that `entropy --version` prints the same as `entropy version`, in every output format.
 func TestVersionFlag(t *testing.T) {
 	b := newBench(t)
 	for _, format := range cli.Outputs {
@@ -139,7 +139,7 @@ func TestVerbAliases(t *testing.T) {
 	}
 }
 
-// proves that a word that is a valid argument does not become a subcommand.
+// proves that aliases such as "list" do not shadow arguments: `entropy job list` still shows the job named "list".
 func TestAliasesLeaveArgumentsAlone(t *testing.T) {
 	root := rootCommand(newBench(t).app)
 	for _, path := range []string{"job", "logs", "graph", "due", "actions commands", "actions request", "user show", "secret rm"} {

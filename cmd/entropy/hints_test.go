@@ -14,7 +14,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// notFollowed lists the commands that appear in hints but that no journey (end-to-end test script) follows, with the reason.
+// notFollowed lists the commands that hints in messages suggest, but that no end-to-end script in journeys/ runs from
+// such a hint. Each value gives the reason.
 var notFollowed = map[string]string{
 	"actions request": "needs a suggestion that was dismissed or is a day old, and so a learned baseline",
 	"ca issue":        "is shown only to HTTP clients other than entropy, which gets its own certificate",
@@ -37,8 +38,8 @@ var notFollowed = map[string]string{
 	"worker doctor":   "needs systemd; the TestUnits tests of deploy run it",
 }
 
-// TestHintsAreFollowed checks that, for each command suggested in a hint, some journey triggers such a hint and runs
-// the command. With -v it lists the hints.
+// TestHintsAreFollowed checks the commands that hints in messages suggest. For each, an end-to-end script in journeys/
+// must trigger such a hint and run the command. With -v the test lists the hints.
 func TestHintsAreFollowed(t *testing.T) {
 	root := rootCommand(newBench(t).app)
 	hints, named := 0, map[string][]string{}
@@ -72,7 +73,7 @@ func TestHintsAreFollowed(t *testing.T) {
 }
 
 var (
-	// Files whose strings are documentation, log prefixes or input to hashes and signatures.
+	// notAdvice matches files whose strings are not hints, but documentation, log prefixes or input to hashes and signatures.
 	notAdvice  = regexp.MustCompile(`^\.\./\.\./(examples/|bench/|scripts/|cmd/entropysim/|actors/worker/supervisor/main\.go|cmd/entropy/(docs|help|man|root)\.go|api/auth/signature_runkey\.go|persistence/journal/encode\.go)`)
 	helpName   = regexp.MustCompile(`(?i)(long|short|examples?|help)$`)
 	followLine = regexp.MustCompile(`(?m)^(?:! )?follow (?:-later )?(?:'([^']+)'|(\S+))`)

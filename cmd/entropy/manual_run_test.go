@@ -23,8 +23,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// elsewhere maps commands of the manual to the other tests that run them. notRun gives the reason why no test runs a
-// command. In both, a key is a substring of "PAGE: COMMAND".
+// The map "elsewhere" lists the manual's commands that other tests run, and names those tests. The map notRun lists the
+// commands that no test runs, with the reason. In both, a key is a substring of "PAGE: COMMAND".
 var elsewhere = map[string]string{
 	"examples/README.md: ":                  "the test beside the page",
 	"docs/actions/writing-an-executor.md: ": "TestShellIsAnExecutor of fabric",
@@ -200,7 +200,7 @@ const anyPort = "127.0.0.1:0"
 type reader struct {
 	dir      string
 	shell    io.Writer
-	codes    *bufio.Reader // the exit code of each command, a line each
+	codes    *bufio.Reader // yields the exit code of each command, one per line
 	address  string        // where this page's own control plane listens
 	bus      string        // where that control plane's NATS server listens
 	commands int
@@ -230,7 +230,7 @@ func (l *manualLab) read(t *testing.T, page string, commands []statement) {
 	}
 }
 
-// outsideProgram matches the programs that make a page an integration test.
+// outsideProgram matches external programs. A page whose commands use one of them is run as an integration test.
 var outsideProgram = regexp.MustCompile(`\b(python3|curl|jq|pgrep|pkill)\b`)
 
 // prints matches a comment that gives a command's expected final output, such as "# prints 42, the answer".
@@ -294,7 +294,7 @@ func (r *reader) meet(greeting string) {
 
 var busPattern = regexp.MustCompile(`nats://\S*\d`)
 
-// stays matches the commands that run until they are interrupted. Each one gets its own terminal.
+// stays matches the commands that run until they are interrupted. The test runs them in the background.
 var stays = regexp.MustCompile(`^(bin/)?entropy (up|control|forward|events --follow|worker --)`)
 
 // run runs one command and returns its exit code, and what it printed.
@@ -325,7 +325,7 @@ func (r *reader) run(t *testing.T, c statement) (code int, output string) {
 	if _, err := fmt.Sscan(a.line, &code); err != nil {
 		t.Fatalf("%s\nthe shell has ended: %v, %v", c, a.err, err)
 	}
-	if staying && strings.Contains(c.text, "entropy up") { // for other long-running commands, later commands do the waiting
+	if staying && strings.Contains(c.text, "entropy up") { // wait until the control plane is ready; other background commands are not awaited
 		await.Until(t, "a control plane does not greet", func() bool {
 			b, _ := os.ReadFile(file)
 			output = string(b)

@@ -27,7 +27,7 @@ type statement struct {
 
 func (s statement) String() string { return fmt.Sprintf("%s:%d: %s", s.page, s.line, s.text) }
 
-// pages returns the text of every page by its name, in the order of names.
+// pages returns the paths of the manual's pages, and a map from each path to the page's text.
 // The command reference is left out: it is generated from the commands themselves.
 func pages(t *testing.T) (names []string, text map[string]string) {
 	t.Helper()
@@ -59,10 +59,10 @@ var (
 	named      = regexp.MustCompile("(?s)`(entropy [^`]+)`")
 )
 
-// statements returns the commands in the blocks of a page, and the prose between these.
+// statements returns the commands in a page's code blocks, and the prose outside those blocks.
 func statements(t *testing.T, page, text string) (commands []statement, prose string) {
 	t.Helper()
-	var block string // the language of the current code block; "" outside a block
+	var block string // the opening fence of the current code block, with its language; "" outside a block
 	var open statement
 	for i, line := range strings.Split(text, "\n") {
 		switch {
@@ -114,7 +114,7 @@ func whole(text string) bool {
 // simpleCall matches a one-line call of entropy with no quotes or operators, which is always complete.
 var simpleCall = regexp.MustCompile(`^(bin/)?entropy[\w ./:=,@%+$-]*( #.*)?$`)
 
-// wholeTexts caches the results of the function whole, which runs bash, since several tests parse the same pages.
+// wholeTexts caches the results of whole(). That function starts bash, and several tests parse the same pages.
 var wholeTexts sync.Map
 
 // shellWord matches one word of a shell, or a comment to the end of the line.

@@ -13,7 +13,7 @@ func TestPolicyCommands(t *testing.T) {
 	b := newBench(t)
 	for _, c := range []struct {
 		args string
-		want string // in the output
+		want string // a substring of the output
 	}{
 		{"policy set --gate 4@50 --gate 1@90 --preempt-priority 80", "4 slots for priority 50 and higher"},
 		{"policy set --max-retrying 7 --aging-step 30s --reserve-after 2m", "2m0s"},

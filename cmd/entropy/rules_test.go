@@ -108,7 +108,7 @@ func TestRulesCheck(t *testing.T) {
 
 	act := writeFile(t, "act.yaml", "rules: [{name: r, when: 'channel == \"late\"', mode: act, reversible: true, do: {command: c, args: {who: '{id}'}}}]")
 	var ledger strings.Builder
-	for i, at := range []int{0, 1, 40} { // in minutes; the event at minute 1 falls within the cooldown
+	for i, at := range []int{0, 1, 40} { // in minutes; the deviation at minute 1 is ignored as a possible effect of the first action
 		e := fmt.Sprintf(`{"id":"d%d","ts":"2026-01-05T10:%02d:00Z","event_type":"entropy.deviation","entity_id":"feed:a","source":{"system":"entropy"},"attrs":{"step":"s","channel":"late","bits":20}}`, i, at)
 		if i == 1 {
 			e = `{"row":3,"received_at":"2026-01-05T10:01:00Z","origin":"analyzer","event":` + e + `}` // as entropy ledger events prints it

@@ -14,7 +14,7 @@ import (
 
 // scheduleBench returns a CLI that is connected to an in-memory control plane.
 func scheduleBench(t *testing.T) (*bench, *entropytest.Memory) {
-	type rest struct{ cli.Client } // embedded one level deeper, so that m's methods take precedence
+	type rest struct{ cli.Client } // nests the nil Client one level deeper, so that the methods of m below take precedence
 	b, m := newBench(t), entropytest.NewMemory()
 	b.service.alsoPut = m
 	b.service.Client = struct {
@@ -30,7 +30,7 @@ func TestScheduleCommands(t *testing.T) {
 	b, m := scheduleBench(t)
 	for _, c := range []struct {
 		args []string
-		want string // in the output
+		want string // a substring of the output
 	}{
 		{[]string{"create", "nightly", "--cron", "30 2 * * *", "--zone", "Europe/Berlin", "--catch-up", "all", "--catch-up-max", "4", "--overlap", "skip",
 			"--mem", "1G", "--label", "team=x", "--array", "0-3", "--hold", "--", "echo", "--cron", "{}"}, "nightly  next "},

@@ -89,7 +89,7 @@ func TestLogs(t *testing.T) {
 		b.service.pieces["stderr"] = []entropy.LogChunk{
 			{Data: []byte("one "), Next: 4, Attempt: 1}, {Next: 4, Attempt: 1, EOF: true},
 			{Data: []byte("two"), Next: 3, Attempt: 2, EOF: true},   // the attempt is lost
-			{Data: []byte(" more"), Next: 8, Attempt: 2, EOF: true}, // the attempt is reattached and ends
+			{Data: []byte(" more"), Next: 8, Attempt: 2, EOF: true}, // its worker reconnects, and the attempt continues
 			{Data: []byte(" last"), Next: 13, Attempt: 2, EOF: true},
 		}
 		waits := 0

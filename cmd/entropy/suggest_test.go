@@ -34,8 +34,8 @@ func TestSuggestedCommandsWork(t *testing.T) {
 	}
 }
 
-// eachText visits every string in the module's source, except in tests, their helper packages
-// and the nodes that skip selects.
+// eachText calls visit for every string in the module's source. It leaves out tests, their helper packages, and the
+// syntax nodes for which skip returns true.
 func eachText(t *testing.T, skip func(ast.Node) bool, visit func(at token.Position, text string)) {
 	t.Helper()
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
@@ -94,9 +94,9 @@ func textOf(n ast.Node) (string, bool) {
 var (
 	number = regexp.MustCompile(`%(\[\d\])?[-+.\d]*[dg]`)
 	verb   = regexp.MustCompile(`%(\[\d\])?[-+.\d]*[a-zA-Z]`)
-	// The start of a command, also in parentheses or backquotes.
+	// programName matches the start of an entropy command, even inside parentheses or backquotes.
 	programName = regexp.MustCompile("(^|[ (`])entropy ")
-	// An argument of a command: a flag, a placeholder or a literal value.
+	// argument1 matches a word that looks like an argument: a flag, a placeholder or a literal value.
 	argument1 = regexp.MustCompile(`^(--?[a-z].*|x1.*|[A-Z][A-Z_]*…?|[^a-z\s]*\d.*|-)$`)
 )
 

@@ -21,7 +21,8 @@ func orderTable(header, row string) string {
 	return text
 }
 
-// The command prints the columns that it guessed. After a doubtful guess or skipped rows, it does not report that all is normal.
+// `entropy surprise` prints which CSV columns it took for the time, the step and the case ID. If a guess is doubtful or
+// rows were skipped, it must not report "no anomalies".
 func TestColumnGuesses(t *testing.T) {
 	const iso = "{2006-01-02 15:04:05}"
 	for _, tt := range []struct {

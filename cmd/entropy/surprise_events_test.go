@@ -73,8 +73,8 @@ func TestHolidays(t *testing.T) {
 	}
 }
 
-// proves E-8: the output lists each sequence of steps that cases follow, with its share of the cases, its duration and
-// where the cases wait.
+// proves E-8: `entropy surprise variants` lists the sequences of steps that cases (here, orders) go through. For each
+// sequence it shows the share of cases, their duration, and the steps between which they wait.
 func TestVariants(t *testing.T) {
 	file, b := filepath.Join(t.TempDir(), "orders.csv"), newBench(t)
 	table := strings.Builder{}

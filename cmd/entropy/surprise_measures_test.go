@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// runTable returns a CSV table of 70 nightly runs of three jobs. Each row ends with the "good" argument, except that
-// the first two jobs use the "bad" argument from the 41st night on. In both arguments, N stands for a small number, and
-// END and LATE for end times.
+// runTable returns a CSV table in which three jobs each run on 70 nights. A row has the job's name, its start time, and
+// the cells in the "good" argument. From the 41st night on, the first two jobs use the "bad" argument instead. In both,
+// N is replaced by a digit, END by a normal end time, and LATE by the end of a run five times as long.
 func runTable(header, good, bad string) string {
 	text := header + "\n"
 	for i := range 210 {
@@ -25,8 +25,8 @@ func runTable(header, good, bad string) string {
 	return text
 }
 
-// Outcome, duration and value columns are detected under any name. If one is left out of the analysis, the command does
-// not report that all is normal.
+// `entropy surprise` guesses which CSV columns hold outcomes, durations and measured values. If it leaves out a column
+// that looks like one of these, it must not report "no anomalies", unless a flag excluded the column.
 func TestMeasureGuesses(t *testing.T) {
 	for _, tt := range []struct {
 		header, good, bad, flags, want string
@@ -56,7 +56,8 @@ func TestMeasureGuesses(t *testing.T) {
 	}
 }
 
-// If a run is skipped and the next one arrives, the series is reported as resumed. The next run does not count as the missing one.
+// If a nightly job misses one run and then runs again, it is reported as resumed. The later run is not mistaken for a
+// late arrival of the missing one.
 func TestASkippedRunIsResumed(t *testing.T) {
 	b := newBench(t)
 	b.app.Now = func() time.Time { return time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC) }

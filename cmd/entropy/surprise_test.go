@@ -114,8 +114,8 @@ func newSurpriseBench(t *testing.T) (*bench, *fakeAnalyzer) {
 	return b, f
 }
 
-// proves E-5, O-3: the ranked table, one series in a wide and in a narrow terminal, and
-// the entropy over time, as people see them.
+// proves E-5, O-3: the output of `entropy surprise` matches a golden file, in a wide and in a narrow terminal. The test
+// covers the ranked anomalies, the details of one series, a prediction, and the entropy over time.
 func TestSurprise(t *testing.T) {
 	b, f := newSurpriseBench(t)
 	var shown strings.Builder
@@ -139,7 +139,7 @@ func TestSurprise(t *testing.T) {
 		}
 	}
 	golden(t, "surprise.golden", shown.String())
-	if !f.filter.Bounded || f.filter.Limit != 1000 { // the CLI groups the results itself
+	if !f.filter.Bounded || f.filter.Limit != 1000 { // the CLI fetches 1000 results, because it groups them before applying --limit
 		t.Errorf("asked with %+v", f.filter)
 	}
 }

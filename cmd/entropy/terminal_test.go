@@ -198,7 +198,7 @@ func TestSlurmNames(t *testing.T) {
 	}
 }
 
-// On a terminal, up prints its greeting and no routine log lines.
+// On a terminal, `entropy up` prints its startup message and no routine log lines.
 func TestUpOnATerminal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts processes")

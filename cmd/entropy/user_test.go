@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// signIn returns a CLI with a separate account, logged in with the token.
+// signIn returns a CLI that has its own home directory and has logged in with the token.
 func (r *role) signIn(t *testing.T, token string) *bench {
 	t.Helper()
 	b := r.client(t, t.TempDir())

@@ -68,7 +68,7 @@ func TestInterrupted(t *testing.T) {
 }
 
 func TestMutantsAndExplore(t *testing.T) {
-	code, out, _ := command(t, "mutants", "-n", "1") // a single history catches only a few mutants
+	code, out, _ := command(t, "mutants", "-n", "1") // one simulated run catches only a few of the deliberate bugs (mutants)
 	if code != exitBroken || !regexp.MustCompile(`(?m)^start-before-ack +INV-13 +1 `).MatchString(out) || !regexp.MustCompile(`^mutants=\d+ missed=[1-9]`).MatchString(lastLine(out)) {
 		t.Errorf("exit %d:\n%s", code, out)
 	}

@@ -220,8 +220,8 @@ func TestFileChanges(t *testing.T) {
 	}
 }
 
-// proves S-4: a guest runs arbitrary commands for another host, so the allowlist must explicitly permit guests. Its
-// other rules still apply to them.
+// proves S-4: in a multi-node job, a guest is a process that runs arbitrary commands sent by the job's first node. The
+// allowlist must therefore permit guests explicitly. Its other rules, such as the list of tenants, still apply.
 func TestGuests(t *testing.T) {
 	b := newBench(t)
 	guest := func() *entropy.Assignment {

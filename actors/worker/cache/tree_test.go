@@ -39,7 +39,7 @@ func (o *origin) open(_ context.Context, sum string, offset int64) (io.ReadClose
 	return io.NopCloser(bytes.NewReader(rest)), nil
 }
 
-// unpackFiles caches a tree whose files are named by their contents.
+// unpackFiles caches a tree with one file for each name. Each file contains its own name.
 func (o *origin) unpackFiles(t *testing.T, c *Cache, names ...string) workspace.Layer {
 	t.Helper()
 	var m tree.Manifest

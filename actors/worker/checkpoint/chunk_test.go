@@ -122,7 +122,9 @@ func fixedPercent(before, after []byte, size int) float64 {
 	return 100 * float64(sent) / float64(len(after))
 }
 
-// onePercent measures what a second save sends after each change, manifest included.
+// onePercent saves a file, applies a change and saves it again, once for each change. The second save must upload less
+// than 5 % of the file's size, manifest included. The last two arguments are file sizes in bytes: one for the first
+// three changes, and one for the rest.
 func onePercent(t testing.TB, changes []change, large, small int) {
 	t.Helper()
 	for i, c := range changes {
@@ -157,7 +159,7 @@ func TestOnePercentChanged(t *testing.T) {
 		onePercent(t, changes[:3], 8<<20, 0)
 		return
 	}
-	// Below 6.4 MiB, 1 % is less than the 64 KiB that one of the changes inserts.
+	// One change inserts blocks of 64 KiB, up to 1 % of the file. Its file needs over 6.25 MiB to get even one block.
 	onePercent(t, changes, testenv.Count(2<<20, 64<<20), testenv.Count(7<<20, 8<<20))
 }
 

@@ -27,7 +27,7 @@ func two(t *testing.T) (*remote, []byte, []byte) {
 	return r, first, second
 }
 
-// newestPack returns a pack that only the newest checkpoint needs.
+// newestPack returns the hash of a pack (an uploaded bundle of chunks) that only the newest checkpoint needs.
 func newestPack(t *testing.T, r *remote) string {
 	t.Helper()
 	old := make(map[string]bool)

@@ -135,7 +135,8 @@ func TestNeverHalfWritten(t *testing.T) {
 	}
 }
 
-// leases reports whether the file system can tell that a file is open for writing.
+// leases reports whether the file system supports file leases, which reveal that a file is open for writing. The caller
+// must have the file at path open for writing.
 func leases(t *testing.T, path string) bool {
 	t.Helper()
 	root, err := os.OpenRoot(filepath.Dir(path))
@@ -306,7 +307,7 @@ func TestTooLarge(t *testing.T) {
 		return nil
 	}
 	a.markFile("state", noise(3, 1000))
-	for range 2 { // a full disk is reported once, and the checkpoint waits
+	for range 2 { // a full disk is reported only once, and the checkpoint is kept for a retry
 		if _, err := a.Save(t.Context(), r, true); entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			t.Fatal(err)
 		}
@@ -409,7 +410,8 @@ func TestResumed(t *testing.T) {
 	}
 }
 
-// proves H-10: saves are fenced. An assignment that has ended stops saving, but one whose lease may still be restored retries.
+// proves H-10: a save needs a valid lease. If the control plane replies that the assignment is superseded, saving
+// stops. If the lease is only temporarily unavailable, Save returns the error so that it can be retried.
 func TestFence(t *testing.T) {
 	r, a := newRemote(), newAttempt(t, 0)
 	a.markFile("state", []byte("1"))

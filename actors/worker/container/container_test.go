@@ -21,9 +21,10 @@ func run() *container.Run {
 		Labels: map[string]string{container.LabelSpool: "s"}}
 }
 
-// proves W-6, S-4: a job's environment variables reach the container without affecting the runtime's client. Only the
-// values of variables that would affect the client appear on its command line. Arguments after the image are never
-// parsed as flags.
+// proves W-6, S-4: a job's environment variables reach the container without affecting the runtime's client, such as
+// the docker command. Most values are passed in the client's environment, which keeps secrets off its command line.
+// Only variables that would affect the client, such as PATH, have their values there. Arguments after the image are
+// never parsed as flags.
 func TestRunCommandLine(t *testing.T) {
 	for _, kind := range []string{container.Podman, container.Docker, container.Nerdctl} {
 		r := container.Runtime{Kind: kind, Program: "/bin/" + kind, User: "7:8"}
@@ -48,7 +49,7 @@ func TestRunCommandLine(t *testing.T) {
 	}
 }
 
-// proves W-6: the operator's choice of network and user replaces the worker's.
+// proves W-6: network and user flags that the operator configures for the runtime replace the worker's defaults.
 func TestOperatorArguments(t *testing.T) {
 	r := container.Runtime{Kind: container.Podman, Program: "podman", User: "0:0", Args: []string{"--network=none", "-u=5", "--init"}}
 	argv, _ := r.Run(run(), nil)
@@ -160,7 +161,7 @@ func TestLimitsOfImages(t *testing.T) {
 	}
 }
 
-// proves W-6: nerdctl's exit code 1 is the job's only if its container ran.
+// proves W-6: nerdctl exits with 1 for its own errors too, so that code counts as the job's only if the container ran.
 func TestNerdctlExitCode(t *testing.T) {
 	for status, notRun := range map[string]bool{"": true, "created\n": true, "exited\n": false} {
 		c := container.Client{Runtime: &container.Runtime{Kind: container.Nerdctl}, Exec: func(context.Context, []string) (container.Output, error) {

@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// proves L-2: with Limits.Contract, KILL is always due before the trust deadline, for any renewals, stops and grace
-// period. Each action is due only once.
+// proves L-2: a run with Limits.Contract must end before Limits.Trust, the time until which the worker can rely on its
+// lease. KILL is always due before then, for any renewals, stops and grace period. TERM and KILL are each due once.
 func TestContractKillFallsBeforeTrustEnds(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
@@ -56,7 +56,8 @@ func TestContractKillFallsBeforeTrustEnds(t *testing.T) {
 	}
 }
 
-// proves L-2: the trust deadline counts from the send time, and leaves a margin of at least 1 s + 1 % of the TTL.
+// proves L-2: the worker counts a lease's TTL from the time when it sent the request. It stops relying on the lease
+// early, by a safety margin of at least 1 s + 1 % of the TTL.
 func TestTrustKeepsTheMargin(t *testing.T) {
 	for _, ttl := range []time.Duration{2 * time.Second, 15 * time.Second, time.Hour} {
 		if got := time.Minute + ttl - Trust(time.Minute, ttl); got < time.Second+ttl/100 {
@@ -118,8 +119,8 @@ func TestCheckNoticesAStuckLoop(t *testing.T) {
 	}
 }
 
-// proves L-2: with Limits.Contract, a renewal does not extend a trust deadline that has already passed, for example
-// during a suspend.
+// proves L-2: a run with Limits.Contract must stop before its lease deadline, Limits.Trust. If that deadline has
+// already passed, for example while the host was suspended, a renewal does not extend it.
 func TestTrustThatRanOutIsNotRenewed(t *testing.T) {
 	for _, c := range []struct {
 		contract   bool
@@ -138,7 +139,7 @@ func TestTrustThatRanOutIsNotRenewed(t *testing.T) {
 	}
 }
 
-// The loop may set the alarm while Close closes it.
+// Close must be safe even if the watch's goroutine is setting its timer at the same moment.
 func TestCloseDuringATurn(t *testing.T) {
 	for range 2000 {
 		w, err := NewWatch()

@@ -128,7 +128,7 @@ func TestNVIDIA(t *testing.T) {
 2 GPU-c nvidia NVIDIA H100 PCIe 85.5 lost: Unable to determine the device handle for GPU0000:50:00.0: Unknown Error
 `)
 	m = twoModels(t)
-	m.smi(threeRows, "", 0) // the third GPU belongs to another user
+	m.smi(threeRows, "", 0) // nvidia-smi omits the third GPU, as if it were reserved for another user
 	m.want(`
 0 GPU-a nvidia NVIDIA GeForce RTX 3090 25.8
 1 GPU-b nvidia NVIDIA H100 PCIe 85.5

@@ -18,7 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
-// TestMain lets the test binary act as a guest, and as the client that starts commands on a guest.
+// TestMain lets the test binary act as a guest (the server that runs commands on a node of a multi-node job), and as
+// the client that sends it those commands.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == Argument {
 		os.Exit(Main(os.Args[2:]))
@@ -26,7 +27,8 @@ func TestMain(m *testing.M) {
 	os.Exit(leftovers.Run(m))
 }
 
-// attempt holds the credentials of two members, the second of which runs a guest.
+// attempt simulates a job on two nodes, called members. It holds the credential files of both, and the guest process
+// that accepts commands on the second.
 type attempt struct {
 	passes [2]string
 	guest  *exec.Cmd
@@ -159,8 +161,9 @@ func TestEnds(t *testing.T) {
 	_ = cmd.Wait()
 }
 
-// Member 0 asks whether a guest still answers as soon as a task has been killed there. A guest that was signaled along with
-// its task must not answer, or the job would count as a success.
+// When a remote task is killed, the job's first node checks at once whether the guest on the task's node still answers.
+// If the guest was signaled too, as in a host shutdown, it must not answer. Otherwise the interrupted job would count
+// as a success.
 func TestShutdownIsKnownBeforeTheTaskEnds(t *testing.T) {
 	t.Parallel()
 	p, err := readPass(newAttempt(t).passes[0])
@@ -173,10 +176,11 @@ func TestShutdownIsKnownBeforeTheTaskEnds(t *testing.T) {
 	}
 }
 
-// The guest's own SIGTERM may follow the end of a task, even of one that exits with 0.
+// In a host shutdown, a task may get SIGTERM and exit, even with code 0, before the guest gets its own SIGTERM. The
+// guest therefore waits briefly for that signal before it reports how the task ended.
 func TestATaskWaitsForTheShutdownSignal(t *testing.T) {
 	t.Parallel()
-	for _, task := range []string{"kill $$", "trap 'exit 0' TERM; sleep 1; kill $$"} { // shorter runs that exit with 0 do not wait
+	for _, task := range []string{"kill $$", "trap 'exit 0' TERM; sleep 1; kill $$"} { // exit 0 causes a wait only after a long enough run
 		client, server := net.Pipe()
 		go serveCommand(server, func(grace time.Duration) bool { return grace > 0 })
 		end, err := (&Command{Shell: task, Stdin: strings.NewReader(""), Stdout: os.Stdout, Stderr: os.Stderr}).exchange(client, new(atomic.Bool))

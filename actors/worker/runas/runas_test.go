@@ -53,8 +53,8 @@ func TestDo(t *testing.T) {
 	}
 }
 
-// proves S-4: a UID is never allocated twice, even by different workers, or if an existing account has it. A returned
-// UID is reused last.
+// proves S-4: a UID is never lent to two jobs at once, even by different workers. A UID that belongs to an existing
+// account is never lent. A returned UID is reused last.
 func TestPool(t *testing.T) {
 	testenv.Root(t, "lock the pool of accounts")
 	defer func(was string) { lockFile = was }(lockFile)

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// memory is an in-memory disk that logs every operation and acknowledgment, so that a test can later simulate a power
-// cut at any point in the log.
+// memory is an in-memory disk. It logs every file operation, along with what the spool has acknowledged to its callers,
+// so that a test can later simulate a power cut at any point in the log.
 type memory struct {
 	mu    sync.Mutex
 	names map[string]*inode

@@ -18,7 +18,8 @@ var (
 	firstSeed = flag.Uint64("seed", 1, "of the first load of TestPowerLoss")
 )
 
-// told records what the spool and its callers have told each other, and so may rely on.
+// told records one exchange between the spool and a caller. These records determine what the spool must still contain
+// after a power cut.
 type told struct {
 	id      string
 	exits   []Exit                 // exits that the spool reported
@@ -44,7 +45,8 @@ type load struct {
 
 const spoolName = "state/spool.log"
 
-// play runs a random load, and returns the disk that has logged it.
+// play makes random calls to a new spool, and returns the in-memory disk with its log of operations. If the last
+// argument is true, the disk ignores flushes.
 func play(t *testing.T, seed uint64, lying bool) *memory {
 	t.Helper()
 	m := newMemory(nil)

@@ -68,8 +68,8 @@ func exits(t *testing.T, s *Spool, after uint64, n int) []Exit {
 	return out
 }
 
-// proves W-4: a repeated start is ignored, an exit is kept until its verdict, and a reopened spool keeps its ID and
-// continues its completion numbers.
+// proves W-4: a repeated start is ignored, and a job's exit is kept until the control plane has given its verdict on
+// it. A reopened spool keeps its ID and continues numbering completions where it left off.
 func TestSpoolKeepsUndecidedAcrossReopen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "spool.log")
 	s := openAt(t, path)
@@ -110,8 +110,8 @@ func TestSpoolKeepsUndecidedAcrossReopen(t *testing.T) {
 	}
 }
 
-// proves H-11: completion numbers are never reused after compaction or reopening, even if every exit has been decided
-// and removed. A new spool has a different ID.
+// proves H-11: completion numbers are never reused after compaction or reopening, even if all exits have been delivered
+// and removed from the spool. A new spool has a different ID.
 func TestCompactionKeepsNumbersRising(t *testing.T) {
 	s, path := tempSpool(t)
 	for i := range 200 {

@@ -60,7 +60,7 @@ func benchEngine(b *testing.B) *Engine {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { e.Close() })
-	for _, guard := range childPIDs() { // the guard process of package leftovers would otherwise count as an orphan
+	for _, guard := range childPIDs() { // keep the test's cleanup process (package leftovers) from counting as an orphan
 		e.children.leaders[guard] = true
 	}
 	e.parent.command = []string{os.Args[0], "supervisor"}

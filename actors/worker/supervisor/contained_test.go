@@ -236,7 +236,8 @@ func processesOf(e *Engine, id entropy.AssignmentID) []int {
 	return slices.DeleteFunc(system.Processes(), func(pid int) bool { return assignmentOf(pid, e.spool.ID()) != id })
 }
 
-// proves L-2: a container job with the disconnect policy "stop" is killed before its trust deadline, like any other job.
+// proves L-2: a container job with the disconnect policy "stop" is killed before its lease can expire (at
+// StartItem.Trust), like any other job.
 func TestContainedContract(t *testing.T) { onEach(t, containedContract) }
 
 func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {

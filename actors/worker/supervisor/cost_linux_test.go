@@ -27,7 +27,7 @@ func TestRunMakesNoFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const tries = 20 // the directories of a decided run become reusable asynchronously
+	const tries = 20 // a finished run's directories become reusable asynchronously, so reuse may take a few runs
 	made := 0
 	for i := range tries {
 		id := fmt.Sprint("a", i)

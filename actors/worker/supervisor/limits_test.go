@@ -59,7 +59,7 @@ func TestHold(t *testing.T) {
 func TestLimitIsTold(t *testing.T) {
 	r := &run{item: StartItem{Limits: Limits{Memory: 2e9, Processes: 50}}, memory: memoryCounters{kills: 1, full: 1, refused: 1}}
 	for want, after := range map[string]memoryCounters{
-		"": {kills: 2, full: 1, refused: 1}, // an OOM kill caused by other processes
+		"": {kills: 2, full: 1, refused: 1}, // an OOM kill, but the job did not reach its own limit
 		"out of memory: it exceeded its --mem limit of 2 GB":         {kills: 2, full: 2, refused: 2},
 		"it reached this worker's limit of 50 processes and threads": {kills: 1, full: 1, refused: 9},
 	} {

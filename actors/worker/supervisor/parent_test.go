@@ -36,8 +36,8 @@ func TestParentKilled(t *testing.T) {
 		seq = list[0].Completion.CompletionSeq
 		return list[0]
 	}
-	// The killer lives until the supervisor knows its process. A job that ends before that
-	// is in doubt; see TestParentKilledInBurst.
+	// The killer job stays alive until the supervisor has learned its PID. If it ended sooner, its exit code could be
+	// lost; see TestParentKilledInBurst.
 	kill := fmt.Sprintf(`cd %s; p=$PPID; kill -9 $p; echo >killed; while kill -0 $p 2>/dev/null || [ ! -e known ]; do sleep 0.01; done; exit 3`, dir)
 	if errs, err := s.client.Start(ctx, []StartItem{sh("killer", kill)}); err != nil || errs[0] != nil {
 		t.Fatal(err, errs)
@@ -86,8 +86,8 @@ func TestParentKilledAtOnce(t *testing.T) {
 	}
 }
 
-// proves W-8: when jobs kill their parent while many starts wait for it, no job runs twice or
-// gets another's output or exit code. Each death leaves one job in doubt at most.
+// proves W-8: jobs kill their parent process while it still has many other jobs to start. No job runs twice or gets
+// another's output or exit code. Each time the parent dies, at most one job is left without an exit code.
 func TestParentKilledInBurst(t *testing.T) {
 	t.Parallel()
 	const jobs, killers = 4 * maxStarts, 2
@@ -122,8 +122,9 @@ func TestParentKilledInBurst(t *testing.T) {
 	}
 }
 
-// proves W-8: if a supervisor is killed while several jobs run, none is blamed. A suspect is blamed only if this
-// happens again at the beginning of its next run, while no other job may start.
+// proves W-8: if a supervisor is killed while several jobs run, none is blamed, but all become suspects. After a second
+// such death, a suspect's next run begins with a period in which no other job may start. The suspect is blamed if the
+// supervisor dies in that period.
 func TestSuspects(t *testing.T) {
 	state, log := t.TempDir(), testLog(t)
 	at := time.Now()

@@ -40,7 +40,7 @@ func guarded(t *testing.T, f func(t *testing.T, e *Engine)) {
 				t.Fatal(err)
 			}
 			e := testEngine(t, state)
-			t.Cleanup(func() { // the engine does not remove the files of undecided assignments
+			t.Cleanup(func() { // the engine keeps a job's files until Decide is called, which these tests skip
 				for _, s := range []entropy.AssignmentID{"a", "b", "c"} {
 					e.root.Dir(s).Remove()
 				}

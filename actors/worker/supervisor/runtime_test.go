@@ -126,7 +126,7 @@ func TestContainedHangsBeforeItBegins(t *testing.T) {
 	}
 }
 
-// orphaned is a supervisor process that runs one container.
+// orphaned is a separate supervisor process, which a test can kill to orphan its jobs.
 type orphaned struct {
 	state  string
 	client *Client
@@ -159,7 +159,7 @@ func (s orphaned) kill(t *testing.T) {
 	<-s.client.Gone()
 }
 
-// keeper returns the PID of the supervisor's keeper process.
+// keeper returns the PID of the helper process that removes the supervisor's containers if the supervisor dies.
 func (s orphaned) keeper(t *testing.T) int {
 	t.Helper()
 	for _, pid := range system.Processes() {
@@ -185,8 +185,8 @@ func lost(t *testing.T, state string) {
 	}
 }
 
-// proves L-2, W-8: when the supervisor is killed, its keeper removes the containers without waiting for a new
-// supervisor, so that no job with the disconnect policy "stop" outlives its lease.
+// proves L-2, W-8: when the supervisor is killed, a helper process (the keeper) removes its containers without waiting
+// for a new supervisor. Otherwise a job with the disconnect policy "stop" could outlive its lease.
 func TestKeeperEndsContainers(t *testing.T) {
 	rt := containertest.Fake(t)
 	ready := t.TempDir() + "/pid"
@@ -244,7 +244,7 @@ func TestRealContainersOfDeadSupervisor(t *testing.T) {
 	})
 }
 
-// proves W-6: the keeper exits when its supervisor shuts down cleanly.
+// proves W-6: the keeper, which removes containers after a supervisor crash, exits if the supervisor shuts down cleanly.
 func TestKeeperEnds(t *testing.T) {
 	rt := containertest.Fake(t)
 	s := startSupervisor(t, faked(rt, "a", "exit 0"))

@@ -34,8 +34,9 @@ func awaitRest(t *testing.T, e *Engine) *entropy.Sample {
 	return h.Sample
 }
 
-// workload uses CPU time in short children, an orphan, a daemon that exits, a daemon that stays, and a child that
-// nobody waits for. Each process notes what the kernel has counted for it. Forks share 200 MB.
+// workload is a Python program that uses CPU time in short-lived children, an orphan, a daemon that exits, a daemon
+// that stays, and a child that nobody waits for. Each appends its own CPU time to the file "cpu". The main process also
+// shares 200 MB of memory with two forks.
 const workload = `
 import os, signal, sys, time
 os.chdir(sys.argv[1])
@@ -67,7 +68,7 @@ signal.pause()
 
 func TestSamplesAgreeWithTheKernel(t *testing.T) {
 	python := testenv.Program(t, "python3")
-	// The kernel sums the usage of all children of this process, so run alone to avoid adopting those of other tests.
+	// RUSAGE_CHILDREN would include other tests' child processes, so rerun this test alone in a new process.
 	if alone := "^" + t.Name() + "$"; flag.Lookup("test.run").Value.String() != alone {
 		out, err := exec.CommandContext(t.Context(), first(os.Executable()), "-test.v", "-test.run="+alone).CombinedOutput()
 		if t.Logf("%s", out); err != nil {
@@ -149,7 +150,7 @@ func BenchmarkSampling(b *testing.B) {
 	for b.Loop() {
 		for range 6 {
 			await.Elapse(5 * time.Second)
-			e.Held(b.Context()) // as for a heartbeat
+			e.Held(b.Context()) // the agent makes this call for every heartbeat
 		}
 	}
 	b.ReportMetric(100*(cpuSeconds(unix.RUSAGE_SELF)-before)/b.Elapsed().Seconds(), "%core")

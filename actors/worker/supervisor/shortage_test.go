@@ -8,7 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// If a shortage outlasts shortageWait, the job is returned without counting as a failure. A --no-retry job keeps waiting instead.
+// A job's start is retried while the host is short of a resource, such as disk space. After shortageWait, the job goes
+// back to the control plane without counting as a failure. A --no-retry job keeps waiting instead.
 func TestStartWaitsForResources(t *testing.T) {
 	e := testEngine(t, t.TempDir())
 	e.shortageWait = -1

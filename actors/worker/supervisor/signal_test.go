@@ -61,7 +61,7 @@ func TestContainedSignal(t *testing.T) {
 		v, _ := e.runs.Load(entropy.AssignmentID("a"))
 		r := v.(*run)
 		r.mu.Lock()
-		r.tree.began = r.tree.began.Add(-catchAllDelay) // skip the delay for programs that catch all signals, as Go programs do
+		r.tree.began = r.tree.began.Add(-catchAllDelay) // Go programs catch all signals, so they are signaled only after this delay
 		r.mu.Unlock()
 		wantSignal(t, e, Signal{AssignmentID: "a", Name: "SIGTERM", Handled: true}, true)
 		if x := nextExit(t, e, 0); logOf(t, e, "a", "stdout") != "polite\n" {

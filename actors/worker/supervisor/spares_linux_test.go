@@ -23,7 +23,8 @@ type series struct {
 	last entropy.AssignmentID
 }
 
-// member returns the next member of an array, with a temporary account if the engine has them.
+// member returns a start request for the next job of an array, or for a single job if the array ID is "". The job gets
+// a temporary user account if the engine supports those.
 func (s *series) member(array entropy.JobID, script string) StartItem {
 	it := sh(fmt.Sprint("m", s.seq), script)
 	if it.As.Own = s.e.jobs != ""; array != "" {
@@ -113,7 +114,8 @@ func TestTouchedPlaceIsNotPassedOn(t *testing.T) {
 	})
 }
 
-// proves W-6: live logs, progress and artifacts work for a job in reused directories, even if a new agent sweeps the workspaces.
+// proves W-6: live logs, progress and artifacts work for a job in reused directories. This holds even if a restarted
+// agent removes unused workspaces in the meantime.
 func TestInheritedPlaceServesTheAgent(t *testing.T) {
 	eachAccount(t, func(s *series) {
 		t, e := s.t, s.e

@@ -66,8 +66,8 @@ func TestTempIsShortAndPrivate(t *testing.T) {
 	}
 }
 
-// The members of an attempt reach their working directories through a symlink with the same path on every host. If two
-// members share a host, the link belongs to the first until that member ends.
+// The members (nodes) of a multi-node job reach their working directories through a symlink with the same path on every
+// host. If two members share a host, the link points to the first one's directory until that member ends.
 func TestNameScratch(t *testing.T) {
 	r, err := OpenRoot(t.TempDir())
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// proves W-6: for any output and any write sizes, the head and the tail can be read back with their offsets from any
-// position, and the files stay within the size limit.
+// proves W-6: a log that exceeds its size limit keeps its beginning and its end. For any output and any write sizes, a
+// read from any position returns the right bytes and their offset, and the files stay within the limit.
 func TestRandomOutput(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
@@ -89,11 +89,11 @@ func usage(t *testing.T, dir string) (total int64) {
 	return total
 }
 
-// proves W-6: the retained tail depends only on the output's size, so an incremental copy retains the same bytes.
-// Output within the limit is kept in full.
+// proves W-6: the offset at which a log's retained tail begins depends only on the total size of the output. A copy
+// that is written piece by piece therefore keeps the same bytes. Output within the limit is kept in full.
 func TestKept(t *testing.T) {
 	t.Parallel()
-	l := Log{Limit: 80} // a head of 40 bytes, then tail parts of 10
+	l := Log{Limit: 80} // keeps the first 40 bytes, and stores the tail in parts of 10 bytes
 	for size, want := range map[int64]int64{0: 40, 80: 40, 81: 50, 90: 50, 91: 60, 1000: 960} {
 		if got := l.Kept(size); got != want {
 			t.Errorf("of %d bytes the end is kept from %d, want %d", size, got, want)

@@ -22,8 +22,8 @@ type history struct {
 
 func (h *history) tick() int64 { h.now += int64(time.Second); return h.now }
 
-// write records a write that replaces old with the content "0" or "1", or deletes it. If old has no writer, it is the
-// file as shipped.
+// write records a random write that follows the entry "old": it sets the content to "0" or "1", or deletes the file. If
+// old.Writer is empty, that entry is the original file that was submitted with the job.
 func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) Entry {
 	e := Entry{Kind: tree.File, Path: "f", SHA256: strconv.Itoa(h.IntN(2)), Changed: h.tick(), Modified: int64(len(h.saved))}
 	if old.Kind != Gone && h.IntN(3) == 0 {
@@ -35,8 +35,8 @@ func (h *history) write(old *Entry, seen map[int64]bool, shipped, ended int64) E
 	return e
 }
 
-// join merges the writes with the given indexes and checks the result. It returns the winning entry and the set of
-// writes that the entry includes.
+// join merges the writes with the given indexes and checks the result. It returns the winning entry, and the indexes of
+// the merged writes and of all earlier writes that they were based on.
 func (h *history) join(t *testing.T, ids []int) (*Entry, map[int64]bool) {
 	t.Helper()
 	var m Merge
@@ -83,7 +83,7 @@ func TestMergeFollowsWritesAndNotContents(t *testing.T) {
 			if n := h.IntN(4); n > 0 {
 				old, seen = h.join(t, h.Perm(len(h.saved))[:min(n, len(h.saved))])
 			}
-			for range 1 + h.IntN(2) { // one or two nodes
+			for range 1 + h.IntN(2) { // the job writes the file on one or two nodes
 				h.write(old, seen, submitted, ended)
 			}
 		}

@@ -82,7 +82,7 @@ func (g generator) ignoreFile(file string) {
 	write(g.t, "", map[string]string{file: text})
 }
 
-// fill creates files in a directory, and returns their paths below top.
+// fill creates random files in top/dir, and returns their paths relative to top.
 func (g generator) fill(top, dir string, depth int) (files []string) {
 	g.ignoreFile(filepath.Join(top, dir, ".gitignore"))
 	for _, name := range randomNames {
@@ -96,8 +96,8 @@ func (g generator) fill(top, dir string, depth int) (files []string) {
 	return append(files, dir+".gitignore")
 }
 
-// checkout makes a repository of the given kind in parent, with others inside it. It returns the files that Git does
-// not ignore, asking each repository about its own.
+// checkout creates parent/name as a Git submodule, worktree or clone, with further repositories nested depth levels
+// deep. It returns the files that Git does not ignore, according to the repository that contains each file.
 func (g generator) checkout(parent, name, kind string, depth int) (kept []string) {
 	origin, top := g.t.TempDir(), filepath.Join(parent, name)
 	g.git(origin, "", "init", "--template=")
@@ -141,7 +141,7 @@ func TestRandomRepositoriesShipWhatGitDoesNotIgnore(t *testing.T) {
 					below = append(below, name)
 				}
 			}
-			if len(below) > 0 { // otherwise pkg itself may be ignored, and then shipping deliberately differs from Git
+			if len(below) > 0 { // if Git ignores pkg itself, its files are still shipped on request, so do not compare
 				wantShipped(t, dir+"/lab/pkg", below)
 			}
 		})

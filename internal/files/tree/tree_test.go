@@ -50,7 +50,8 @@ func TestParseRefusesUnsafeTrees(t *testing.T) {
 	}
 }
 
-// Both trees are valid, but one has a link where the other has a directory.
+// Two valid trees are copied to the same place. The first has symlinks to the outside where the second has a directory
+// and a file. The second copy must not write through those links.
 func TestCopyWritesThroughNoLink(t *testing.T) {
 	from, to, outside := t.TempDir(), t.TempDir(), t.TempDir()
 	if err := os.MkdirAll(filepath.Join(from, "a", "b"), 0o755); err != nil {

@@ -40,7 +40,8 @@ func acquire(t *testing.T, l *Lock) time.Duration {
 	return time.Since(began)
 }
 
-// holdFor holds a lock whose lease is in doubt, and reports whether its job was never suspended.
+// holdFor holds l in the background for the duration d, pretending that the job's lease renewal is overdue. The channel
+// receives true if Hold never asked to suspend the job.
 func holdFor(l *Lock, d time.Duration) <-chan bool {
 	kept := make(chan bool, 1)
 	go func() {
@@ -55,7 +56,7 @@ func holdFor(l *Lock, d time.Duration) <-chan bool {
 func TestLiveHolderKeepsItsLock(t *testing.T) {
 	inAttempts(t, func(t *testing.T, first, second *Lock) {
 		kept := holdFor(first, time.Minute)
-		if err := first.remove(first.path); err != nil { // as git clean does
+		if err := first.remove(first.path); err != nil { // delete the lock file, as a job that runs git clean would
 			t.Fatal(err)
 		}
 		if got := second.Holder(t.Context()); got != "attempt 1 of job 7 on worker w" {
@@ -81,7 +82,8 @@ func TestDeadHolderLosesItsLock(t *testing.T) {
 	})
 }
 
-// After a file server outage, the holder suspends its job if its lease is in doubt, and otherwise continues.
+// During a file server outage, another attempt may have taken the lock. Afterward the holder therefore suspends its job
+// if its lease renewal is also overdue. Otherwise it continues.
 func TestHolderReturnsFromAnOutage(t *testing.T) {
 	for _, doubt := range []bool{false, true} {
 		inAttempts(t, func(t *testing.T, first, _ *Lock) {
@@ -114,7 +116,8 @@ func TestRestoredCopyOfALockIsReplaced(t *testing.T) {
 	})
 }
 
-// A job checks its predecessor's lock, because the control plane may have given up on a predecessor that is still running.
+// A job checks the lock of the job that it runs after, because that job may still be running although the control plane
+// has given up on it.
 func TestSuccessorsSeeTheLock(t *testing.T) {
 	for name, spec := range map[string]entropy.JobSpec{
 		"afterany": {After: []entropy.Dependency{{Job: "other", On: entropy.OnEnd}, {Job: "j", On: entropy.OnEnd}}},
@@ -131,8 +134,8 @@ func TestSuccessorsSeeTheLock(t *testing.T) {
 	}
 }
 
-// The holder writes nothing until it is probed, even during a control plane outage. A write would fail a job that runs
-// tar on the directory.
+// The lock's holder writes nothing until another attempt asks whether it is alive, even during a control plane outage.
+// Its job may be running tar on the directory, and tar fails if a file changes while it is read.
 func TestHolderWritesOnlyWhenAsked(t *testing.T) {
 	for _, always := range []bool{false, true} {
 		inAttempts(t, func(t *testing.T, first, _ *Lock) {

@@ -19,7 +19,7 @@ var start = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
 func TestActivity(t *testing.T) {
 	for name, c := range map[string]struct {
-		each, helpers counters // resource use per second
+		each, helpers counters // resource use per second: of the whole job, and of helpers such as srun
 		output        int64
 		gpu           float64
 		quiet         bool
@@ -66,7 +66,7 @@ func TestAGPUIsIdleOnlyWhileItIsSeenIdle(t *testing.T) {
 	if s := g.summary(g.at); *s.Busy != *busy/7 || s.Memory != nil {
 		t.Errorf("summary: %v, %v", *s.Busy, s.Memory)
 	}
-	// The agent, which reads the GPUs, is stopped for most of the run.
+	// The mean must be unknown if there are no readings for most of the run, as when the agent was stopped.
 	end := start.Add(5 * time.Minute)
 	before := g.summary(end)
 	if g.record(entropy.GPUSample{Busy: idle}, end); before.Busy != nil || g.summary(end).Busy != nil {

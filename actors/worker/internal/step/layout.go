@@ -88,7 +88,7 @@ func (j *Job) eligible(o slurm.Options) (ranks []int, err error) {
 		return nil, err
 	}
 	for i, host := range wanted {
-		if host == "localhost" { // as in the host file of a job on one node
+		if host == "localhost" { // means this node; the MPI host file of a single-node job uses that name
 			wanted[i] = j.Nodes[j.Rank].Name
 		} else if j.rankOf(host) < 0 {
 			return nil, fmt.Errorf("node %s is not part of the job", host)

@@ -83,7 +83,7 @@ func TestSrun(t *testing.T) {
 		// The second step runs while the first holds one GPU, so it gets the other.
 		"steps share the GPUs": {`mkfifo up end; srun --gpus 1 sh -c 'echo $CUDA_VISIBLE_DEVICES; echo >up; read x <end' &
 			read x <up; srun --gpus 1 printenv CUDA_VISIBLE_DEVICES; echo >end; wait`, "5\n7\n", 0},
-		// mkdir fails if two steps, each with all CPUs, overlap.
+		// Each step needs all CPUs, so the steps must run one at a time. If two overlap, mkdir fails.
 		"steps take turns": {`for i in 1 2 3; do srun -c4 sh -c 'mkdir held && echo ran && rmdir held' & done; wait`, "ran\nran\nran\n", 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Two traces with the same name are separate cases. Their events are returned in time order, even if the log is
-// truncated and ends in an error.
+// Two traces with the same name in an XES event log get different correlation IDs. Their events are returned in time
+// order, even if the log is truncated and ends in an error.
 func TestInterleave(t *testing.T) {
 	const event = `<event><string key="concept:name" value="%s"/><date key="time:timestamp" value="2026-01-05T0%d:00:00Z"/></event>`
 	const trace = `<trace><string key="concept:name" value="7"/>` + event + event + `</trace>`

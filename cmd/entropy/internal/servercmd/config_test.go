@@ -18,7 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// newProgram returns the server commands, with an environment of KEY=VALUE words.
+// newProgram returns a CLI that has only the server commands. env lists its environment variables as KEY=VALUE pairs,
+// separated by spaces.
 func newProgram(env string) (*cli.App, *cobra.Command) {
 	a := &cli.App{Stdout: new(strings.Builder), Stderr: new(strings.Builder), Env: func(name string) string {
 		for pair := range strings.FieldsSeq(env) {
@@ -51,7 +52,7 @@ func applyConfig(t *testing.T, line, env, text string, o overrides) (flags *pfla
 	return c.Flags(), dir, f.apply(c.Flags())
 }
 
-// changed lists the flags that count as set.
+// changed lists the flags that the command line or the configuration file has set, with dir replaced by "DIR".
 func changed(flags *pflag.FlagSet, dir string) string {
 	var all []string
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -148,7 +149,8 @@ func TestConfigPrecedence(t *testing.T) {
 	}
 }
 
-// A value that the command itself rejects is reported with its line, unless a flag supplied it.
+// If a command rejects a value from the configuration file, the error gives the file and line. If the value came from a
+// flag, it does not.
 func TestConfigLocatesInvalidValues(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("c.yaml", []byte("name: a\nslots: 0\n"), 0o600); err != nil {

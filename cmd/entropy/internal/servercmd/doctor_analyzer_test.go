@@ -20,7 +20,8 @@ func (f *analyzerStatus) Entropy(context.Context, bool) (entropy.EntropyStatus, 
 	return f.status, f.err
 }
 
-// proves I-4: doctor reports whether the analyzer is reading, waiting, short of capacity, or without a source.
+// proves I-4: doctor reports the state of the anomaly analyzer: running normally, replaying stored events, unable to
+// store findings, evicting series, or no longer hearing from an event source.
 func TestDoctorOfTheAnalyzer(t *testing.T) {
 	for want, change := range map[string]func(*entropy.EntropyStatus){
 		"84 series":                 func(*entropy.EntropyStatus) {},

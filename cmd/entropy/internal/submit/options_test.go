@@ -41,7 +41,7 @@ func TestEveryFieldCanBeSet(t *testing.T) {
 	_, openapi, _ = strings.Cut(openapi, "\n    JobSpec:\n")
 	openapi = regexp.MustCompile(`\n    \w`).Split(openapi, 2)[0]
 
-	// The commands set these themselves.
+	// These fields need no flag, because commands such as run, sbatch and retry fill them in.
 	implicit := []string{"command", "array", "console", "batch", "retry_of"}
 	fileOnly := []string{"any_of", "ack_timeout", "not_after"}
 
@@ -92,7 +92,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// proves that a clone changes only what its flags name, and is checked as a whole.
+// proves that cloning a job changes only the options given as flags, and that the resulting spec is validated.
 func TestChanged(t *testing.T) {
 	a := &cli.App{Now: time.Now, Stderr: io.Discard}
 	old := entropy.JobSpec{Name: "old", Handler: "resize", Payload: []byte("1"), Notify: "ops", Env: map[string]string{"A": "1"}}

@@ -72,7 +72,7 @@ func TestEveryKindOfFailureIsBraked(t *testing.T) {
 		}
 		w := New(conf)
 		w.SubmitArray("", spec, 200)
-		if w.Rest(4 * time.Hour); eaten > budget && !fate.Refuses || eaten > 2*budget { // a refusal costs no job
+		if w.Rest(4 * time.Hour); eaten > budget && !fate.Refuses || eaten > 2*budget { // refused jobs do not fail, so allow twice as many
 			t.Errorf("%s: it got %d jobs", name, eaten)
 		}
 	}

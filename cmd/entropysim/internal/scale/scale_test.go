@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Below saturation the simulation obeys the utilization law. Above it, slots wait.
+// While the control plane has spare CPU, its utilization equals the request rate times the cost of a request. Once it
+// is saturated, worker slots sit idle waiting for their next job.
 func TestEstimate(t *testing.T) {
 	const ms = time.Millisecond
 	f := Fleet{Workers: 400, Slots: 5, Queues: 50, Shards: 4, Cores: 1, Job: 10 * time.Second, Heartbeat: 3 * time.Second, Call: ms, Event: ms, Write: ms / 10, Flush: ms}
