@@ -6,6 +6,7 @@
 package approval
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -93,6 +94,9 @@ func (c Config) Validate(targets notify.Config) error {
 		if !ok {
 			errs = append(errs, fmt.Errorf("approvals: notify has no target %q", name))
 		}
+		if t.Kind == notify.Email && len(t.To) == 0 {
+			errs = append(errs, fmt.Errorf(`approvals: the e-mail target %q needs recipients in "to"`, name))
+		}
 		if slack = slack || t.Kind == notify.Slack || t.Kind == notify.SlackWebhook; t.Kind != notify.Webhook {
 			continue
 		}
@@ -152,6 +156,9 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 		if x.State != entropy.ActionAwaiting || !a.now().Before(x.Deadline) || a.asked[string(id)+"\n"+name] {
 			continue
 		}
+		if target := a.targets[name]; !target.Serves(tenantOf(&x.Action)) {
+			continue
+		}
 		err := a.send(ctx, redact.Action(&x.Action), name)
 		if f := executor.FailureOf(err); err != nil && !f.Final {
 			errs = append(errs, err)
@@ -177,7 +184,7 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 	args := map[string]any{"to": target, "text": fmt.Sprintf("%s waits for approval until %s. %s asked for it.", what, until, who)}
 	switch a.targets[target].Kind {
 	case notify.Email:
-		args["text"] = fmt.Sprintf("%s\n\nArguments: %s\n\nDetails: entropy actions show %s\nApprove: entropy actions approve %[3]s", args["text"], x.Spec.Args, x.ID)
+		args["text"] = fmt.Sprintf("%s\n\n%s", args["text"], emailDetails(x))
 	case notify.Webhook:
 		link := func(verb entropy.ActionVerb) string {
 			return fmt.Sprintf("%s/v1/approvals/%s/%s/%s?key=%s", strings.TrimSuffix(a.conf.URL, "/"), url.PathEscape(target), x.ID, verb, a.sign(x.ID, target))
@@ -196,6 +203,14 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw}})
 	return err
 }
+
+// emailDetails describes everything that an approval allows, and how to respond.
+func emailDetails(x *entropy.Action) string {
+	spec, _ := json.MarshalIndent(x.Spec, "", "  ") // it was decoded from JSON
+	return fmt.Sprintf("Tenant: %s\n%s\n\nApprove: entropy actions approve %s\nReject:  entropy actions reject %[3]s", tenantOf(x), spec, x.ID)
+}
+
+func tenantOf(x *entropy.Action) string { return cmp.Or(x.Tenant, entropy.DefaultTenant) }
 
 // sign returns the key that authenticates a target's response for an action.
 func (a *Asker) sign(id entropy.ActionID, target string) string {

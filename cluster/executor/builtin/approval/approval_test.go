@@ -183,7 +183,7 @@ func TestSettings(t *testing.T) {
 // An e-mail target needs no Slack settings, and is told how to approve.
 func TestAskByEmail(t *testing.T) {
 	w := start(t)
-	w.conf, w.targets = Config{Ask: []string{"mail"}}, map[string]notify.Target{"mail": {Kind: notify.Email}}
+	w.conf, w.targets = Config{Ask: []string{"mail"}}, map[string]notify.Target{"mail": {Kind: notify.Email, To: []string{"a@example.org"}}}
 	if err := w.conf.Validate(notify.Config{Targets: w.targets}); err != nil {
 		t.Error(err)
 	}
@@ -192,8 +192,20 @@ func TestAskByEmail(t *testing.T) {
 		sent = string(task.Order.Args)
 		return "sent", nil
 	}
-	err := w.Deliver(t.Context(), w.request("a1", `,"approval":true`))
-	if err != nil || !strings.Contains(sent, "entropy actions approve a1") || strings.Contains(sent, "blocks") {
+	err := w.Deliver(t.Context(), w.request("a1", `,"approval":true,"on_failure":{"command":"undo"}`))
+	if err != nil || !strings.Contains(sent, "undo") || !strings.Contains(sent, "entropy actions approve a1") || strings.Contains(sent, "blocks") {
 		t.Errorf("%s, %v", sent, err)
+	}
+}
+
+func TestAskOnlyTheTenantsTargets(t *testing.T) {
+	w := start(t)
+	for name, tenant := range map[string]string{"ops": entropy.DefaultTenant, "pager": "other"} {
+		target := w.targets[name]
+		target.Tenants = []string{tenant}
+		w.targets[name] = target
+	}
+	if err := w.Deliver(t.Context(), w.request("a1", `,"approval":true`)); err != nil || len(w.bodies["/slack"]) != 1 || len(w.bodies["/pager"]) != 0 {
+		t.Errorf("%v, %v", w.bodies, err)
 	}
 }

@@ -158,6 +158,9 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 		}
 	}
 	optional("Args", string(x.Spec.Args))
+	if next := x.Spec.OnFailure; next != nil {
+		t.Row("On failure", strings.TrimSpace(next.Command+" "+string(next.Args)))
+	}
 	optional("Message", x.Message)
 	optional("Waiting", x.Waits())
 	if p := x.Progress; p != nil && !x.State.Terminal() {
