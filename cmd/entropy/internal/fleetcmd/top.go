@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
@@ -113,10 +114,17 @@ func (t *top) run(ctx context.Context, screen, keyboard *os.File) error {
 var keyNames = [][2]string{{"\x1b[A", "up"}, {"\x1bOA", "up"}, {"\x1b[B", "down"}, {"\x1bOB", "down"},
 	{"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "quit"}, {"\x04", "quit"}}
 
+// otherKey matches the escape sequence of a key that top ignores, such as Left or Page Down.
+var otherKey = lazyregexp.New(`^\x1b[\[O]([C-~]|[0-9;]+[@-~])`)
+
 // keysIn splits terminal input into keys. One read may contain several.
 func keysIn(said string) (keys []string) {
 next:
 	for said != "" {
+		if other := otherKey().FindString(said); other != "" {
+			said = said[len(other):]
+			continue
+		}
 		for _, k := range keyNames {
 			if rest, ok := strings.CutPrefix(said, k[0]); ok {
 				keys, said = append(keys, k[1]), rest

@@ -36,7 +36,7 @@ func TestTopWithSlowAttention(t *testing.T) {
 
 func TestSpecialKeysInTopsSearch(t *testing.T) {
 	v := &top{view: 'j'}
-	for _, k := range keysIn("/q\x1b[Aü\x1b[B") {
+	for _, k := range keysIn("/q\x1b[A\x1b[D\x1b[6~ü\x1b[B") {
 		v.press(t.Context(), k)
 	}
 	if v.find != "qü" {
