@@ -134,7 +134,7 @@ func sampleRows() []rule.Row {
 	add("order:*", "*", "transition", "changed", "", 40)
 	add("queue:default", "claimed", "location", "slower", "", 35)
 	for _, peer := range [][3]string{{"worker:w2", entropy.ChannelFailing, "worse"},
-		{"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", entropy.ChannelStuck, "slower"}} {
+		{"worker:w3", entropy.ChannelSlow, "slower"}, {"job:4", entropy.ChannelStuck, "slower"}, {"worker:w4", entropy.ChannelFast, "faster"}} {
 		add(peer[0], "attempt", peer[1], peer[2], "", 27)
 		rows[len(rows)-1].Event.Tags = map[string]string{"tenant": entropy.DefaultTenant, "restart": "true", "assignment": "a1"}
 	}
