@@ -22,21 +22,21 @@ import (
 type ClientConfig struct {
 	// Server is the control plane's URL, such as "https://lab1:7600". It is required. The default scheme is http on
 	// loopback and https elsewhere. Standby URLs may follow, separated by commas: the client uses the server that reports
-	// the highest epoch, and chooses again if that one fails. For a synchronous pair, one URL is enough, because the
-	// client learns the other from the first response.
+	// the highest epoch (see Epoch), and chooses again if that one fails. If the control plane has a synchronous standby,
+	// one URL is enough, because the first response names both servers.
 	Server string
 	// ServerOnly restricts the client to the URLs in Server.
 	ServerOnly bool
 	// Standbys, if set, returns additional URLs, such as those that OnStandbys saved. It is called whenever the client
 	// chooses a server. URLs that cannot be authenticated as strongly as Server are ignored.
 	Standbys func() []string
-	// OnStandbys, when set, is called with the URLs that the client has learned: after the first answer, and whenever
-	// they may have changed. Neither Standbys nor OnStandbys may call the client.
+	// OnStandbys, when set, is called with the server URLs that the control plane has announced: after the first answer,
+	// and whenever they may have changed. Neither Standbys nor OnStandbys may call the client.
 	OnStandbys func(servers []string)
 	// Token is the credential sent with every call, such as an admin token or a worker's join token. It may be empty if
-	// WorkerKey is set. If it is a [Ticket], its CA pin and cluster ID authenticate the server unless RootCAs, CAPin
-	// and ClusterID override them. Only the ticket's secret is sent, and if the ticket has a pin, never over plain HTTP
-	// to another host.
+	// WorkerKey is set. It may be a [Ticket], which bundles the secret with a CA pin and a cluster ID. Those two then
+	// authenticate the server, unless RootCAs, CAPin and ClusterID override them. Only the ticket's secret is sent. If the
+	// ticket has a pin, the secret is never sent to another host over plain HTTP.
 	Token string
 	// WorkerKey is the worker's own credential. If set, WorkerService calls present it, and Register presents it
 	// together with Token.
@@ -69,11 +69,11 @@ type ClientConfig struct {
 	RequestTimeout time.Duration
 	// StallTimeout ends an upload or download that makes no progress; 0 means 2 min.
 	StallTimeout time.Duration
-	// Spawner is the attempt that this program runs in, if any. The jobs that it submits become
-	// that job's children; see [WithSpawner], which takes precedence.
+	// Spawner identifies the job attempt in which this program runs, if any. Jobs submitted through the client become
+	// children of that job. A value set with [WithSpawner] takes precedence.
 	Spawner Spawner
-	// Epoch is the highest control plane epoch seen so far, or 0. Responses with a lower epoch are rejected, because
-	// they come from a superseded control plane.
+	// Epoch is the highest control plane epoch that the caller has seen, or 0. The epoch rises whenever a control plane
+	// starts or takes over. Responses with a lower epoch are rejected, because their sender has been superseded.
 	Epoch uint64
 	// OnEpoch, if set, is called with each higher epoch so that the caller can persist it. It runs before the call that
 	// observed the epoch returns.
@@ -122,7 +122,7 @@ type Client struct {
 	reach     reachCheck
 
 	seenMu sync.Mutex
-	seen   Position // the latest position in the highest epoch seen
+	seen   Position // the newest journal position that a server has reported
 }
 
 var (
@@ -284,7 +284,7 @@ func (c *Client) Attention(ctx context.Context) (Attention, error) {
 	return fetch[Attention](ctx, c, call{method: "GET", path: "/v1/attention"})
 }
 
-// Dismiss hides a concern from everybody until it happens again.
+// Dismiss hides one of the problems that [Client.Attention] lists, from all users, until the problem happens again.
 func (c *Client) Dismiss(ctx context.Context, d Dismissal) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/attention/dismiss", body: d, mutates: true, repeatable: true})
 }

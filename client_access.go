@@ -109,7 +109,8 @@ func (c *Client) Proxy() http.Handler {
 	proxy := c.reverseProxy()
 	var checked atomic.Int64 // Unix time, in seconds, at which the client last rechecked its server
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Recheck the server each second: browser requests have no timeout, so they would not reveal a hung server.
+		// Choose the server again at most once a second. Browser requests have no timeout, so a hung server would never cause
+		// the error that normally makes the client look for another.
 		if now := time.Now().Unix(); checked.Swap(now) != now {
 			c.located.Store(false)
 		}
@@ -157,8 +158,8 @@ func (c *Client) Certify(ctx context.Context, r CertificateRequest) (Certificate
 	return fetch[Certificate](ctx, c, call{method: "POST", path: "/v1/certificates", body: r, mutates: true, repeatable: true})
 }
 
-// Members returns the nodes that the control plane knows by gossip: control planes
-// first, then by name. The list is empty when it takes no part in gossip.
+// Members returns the nodes that the control plane knows through the gossip protocol. Control planes come first, and
+// each group is sorted by name. The list is empty if the control plane does not use gossip.
 func (c *Client) Members(ctx context.Context) (MemberList, error) {
 	return fetch[MemberList](ctx, c, call{method: "GET", path: "/v1/members"})
 }
@@ -179,7 +180,8 @@ func (c *Client) StartPairing(ctx context.Context, r PairRequest) (PairOffer, er
 	return fetch[PairOffer](ctx, c, call{method: "POST", path: "/v1/pairing", body: r, mutates: true})
 }
 
-// RevealPairing reveals the nonce that the worker committed to. It is idempotent.
+// RevealPairing is the second step of joining without a token. It sends the nonce to which the worker committed in
+// [Client.StartPairing]. It is idempotent.
 func (c *Client) RevealPairing(ctx context.Context, id, nonce string) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/pairing/" + url.PathEscape(id) + "/reveal",
 		body: PairReveal{Nonce: nonce}, mutates: true, repeatable: true})

@@ -24,7 +24,8 @@ func (c *Client) Actor() JobID {
 	return JobID(id[:len(id)-suffix])
 }
 
-// parentHeader returns the header that identifies the submitting attempt, if there is one.
+// parentHeader returns the header that names the job attempt from which new jobs are being submitted, so that they
+// become that job's children. It returns nil if the caller does not run in a job.
 func (c *Client) parentHeader(ctx context.Context) http.Header {
 	s := SpawnerFrom(ctx)
 	if s.JobID == "" {
@@ -36,8 +37,8 @@ func (c *Client) parentHeader(ctx context.Context) http.Header {
 	return http.Header{HeaderParent: {string(s.JobID) + "/" + string(s.AssignmentID)}}
 }
 
-// Send implements [ActorService]. A message without a key is given one here, so that the request
-// may be repeated without storing it twice.
+// Send implements [ActorService]. It generates an idempotency key if the message has none, so that a repeated request
+// does not store the message twice.
 func (c *Client) Send(ctx context.Context, to JobID, m Outgoing) (Sent, error) {
 	if m.Key == "" {
 		m.Key = NewID()

@@ -24,7 +24,7 @@ import (
 
 // Size limits for requests and responses, in bytes.
 const (
-	maxReply      = 1 << 30   // a claim of MaxBatch jobs with the largest specs fits
+	maxReply      = 1 << 30   // large enough to assign a worker MaxBatch jobs with the largest specs
 	maxProblem    = 256 << 10 // body of an error response
 	bigUpload     = 1 << 20   // uploads of at least this size use Expect: 100-continue
 	minUploadRate = 64 << 10  // bytes per second assumed when extending the timeout of a large request
@@ -38,7 +38,7 @@ type call struct {
 	body         any           // encoded as JSON; nil for none
 	out          any           // decoded from JSON; nil to ignore the response
 	wait         time.Duration // long-poll duration
-	credential   string        // "" selects the credential by path
+	credential   string        // bearer token; if "", Client.credential chooses one
 	mutates      bool          // a lost response means an unknown outcome
 	repeatable   bool          // the call is idempotent, so the transport may resend it after a stale connection
 }
@@ -46,7 +46,7 @@ type call struct {
 // encodedBody is a request body that is already encoded as JSON.
 type encodedBody []byte
 
-// encodedList completes the unfinished JSON object in start: it appends items as an array, and then the closing brace.
+// encodedList builds a JSON object from a prefix such as `{"jobs":`, the items as an array, and a closing brace.
 func encodedList(start string, items []json.RawMessage) encodedBody {
 	b := bytes.NewBufferString(start + "[")
 	for i, item := range items {
@@ -157,7 +157,8 @@ func (c *Client) newRequest(ctx context.Context, q call, body io.Reader) (*http.
 	return req, nil
 }
 
-// credential returns the call's bearer token: the worker key, if set, for the worker protocol, and otherwise the token.
+// credential returns the bearer token for a call. Unless the call sets its own, worker protocol calls prefer the worker
+// key, and other calls prefer ClientConfig.Token.
 func (c *Client) credential(q call) string {
 	switch {
 	case q.credential != "":
@@ -294,9 +295,9 @@ func loopback(host string) bool {
 	return err == nil && a.IsLoopback()
 }
 
-// HeaderEpoch carries the control plane's epoch on every response. In requests, the client sends the highest epoch
-// that it has seen, as a full position if it knows one. This lets a control plane detect that it has been superseded
-// or is running on an outdated copy of the data.
+// HeaderEpoch carries the control plane's epoch on every response. The epoch rises whenever a control plane starts or takes
+// over. In requests, the client sends the newest journal [Position] that it has seen, or just the epoch if it knows no more.
+// This lets a control plane detect that it has been superseded or is running on an outdated copy of the data.
 const HeaderEpoch = "Entropy-Epoch"
 
 // HeaderPosition carries the journal's durable [Position] on every response to an authenticated caller.
@@ -342,8 +343,9 @@ func (c *Client) checkEpoch(resp *http.Response) error {
 	return nil
 }
 
-// call is like callOnce, but retries an actor's calls while the control plane is unavailable or the attempt is
-// disconnected. It stops when ctx is done or the attempt is superseded.
+// call is like callOnce, but retries if the client uses an actor's job token. It retries while the control plane is
+// unavailable or overloaded, or has lost contact with the actor's attempt. For a repeatable call it also retries after
+// an unknown outcome. It stops when ctx is done, or on any other error, as when a newer attempt has replaced this one.
 func (c *Client) call(ctx context.Context, q call) error {
 	for backoff := (retry.Backoff{First: repeatFirst, Max: time.Second}); ; {
 		err := c.callOnce(ctx, q)

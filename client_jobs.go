@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Submit implements [Service]. A submission without ID and key is given an ID
-// here, so that the request may be repeated without making a second job.
+// Submit implements [Service]. It generates an ID for each submission that has neither an ID nor an idempotency key, so
+// that a repeated request does not create a second job.
 func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult, error) {
 	return c.submit(ctx, subs, nil)
 }
@@ -188,8 +188,7 @@ func (c *Client) HasBlobs(ctx context.Context, sha256 []string) ([]string, error
 	return missing, nil
 }
 
-// Wait implements [Service]. More than MaxBatch IDs, and a wait longer than
-// MaxWait, become several requests.
+// Wait implements [Service]. It makes several requests if there are more than MaxBatch IDs or the limit exceeds MaxWait.
 func (c *Client) Wait(ctx context.Context, ids []JobID, limit time.Duration) ([]*Job, error) {
 	deadline := time.Now().Add(limit)
 	done := make([]*Job, 0, len(ids))

@@ -195,8 +195,8 @@ func TestClientRefusesASupersededControlPlane(t *testing.T) {
 	}
 }
 
-// proves P-7, H-8: a client with several servers switches to the new primary during the call that fails to reach the
-// old one, and never returns to a lower epoch.
+// proves P-7, H-8: if a call cannot reach the old primary, the client switches to the new one within the same call. It
+// never switches to a server with a lower epoch than it has seen.
 func TestClientMovesToAStandby(t *testing.T) {
 	serve := func(epoch *atomic.Uint64) *httptest.Server {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

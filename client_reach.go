@@ -17,9 +17,11 @@ import (
 const HeaderReach = "Entropy-Reach"
 
 const (
-	// reachInterval is how long a successful check is cached. A failed check is repeated with each heartbeat.
+	// reachInterval is how long a worker that has reached the standby waits before it checks again. After a failed check,
+	// it tries again with each heartbeat.
 	reachInterval = 15 * time.Second
-	// reachWait is how long a heartbeat waits for a check. A slower check is reported by the next heartbeat.
+	// reachWait is how long a heartbeat waits for the check of the standby. If the check takes longer, a later heartbeat
+	// reports its result.
 	reachWait = 100 * time.Millisecond
 )
 
@@ -27,7 +29,7 @@ const (
 type reachCheck struct {
 	mu      sync.Mutex
 	running bool
-	planes  string // the HeaderPlanes that was checked
+	planes  string // the control planes' addresses (see HeaderPlanes) at the time of the check
 	reached bool
 	at      time.Time
 }
@@ -80,7 +82,7 @@ func (c *Client) reachesStandby(ctx context.Context) bool {
 				cancel()
 			case standby:
 				announced.Store(true)
-			case c.pin == nil && isCertificateError(err): // the client trusts only a proxy, so it would refuse the standby too
+			case c.pin == nil && isCertificateError(err): // the client trusts only a proxy's CA, so it would reject the standby's certificate too
 				untrusted.Store(true)
 			}
 		})
@@ -89,8 +91,8 @@ func (c *Client) reachesStandby(ctx context.Context) bool {
 	return configured.Load() || announced.Load() && !untrusted.Load()
 }
 
-// isStandby reports whether a server accepts a connection and closes it, as a standby does. A reverse
-// proxy turns that into an error status.
+// isStandby reports whether a server behaves like a standby, which accepts a connection and closes it without a
+// response. Behind a reverse proxy, that appears as status 502 or 503.
 func (c *Client) isStandby(ctx context.Context, server *url.URL) (bool, error) {
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{TLSHandshakeStart: func() { connected.Store(true) }, GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}

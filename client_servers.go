@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// HeaderPlanes is set on a synchronous pair's responses to authenticated callers. It lists the addresses of both
-// control planes as HOST:PORT, separated by spaces.
+// HeaderPlanes lists the addresses of a control plane and its synchronous standby as HOST:PORT, separated by spaces. A
+// control plane that has such a standby sets it on responses to authenticated callers.
 const HeaderPlanes = "Entropy-Planes"
 
 // maxStandbys bounds the addresses that a client accepts from one response or from ClientConfig.Standbys.
@@ -24,8 +24,8 @@ type announcement struct {
 	servers []string // the server URLs derived from the header
 }
 
-// Servers returns all URLs at which the client looks for its control plane: the one in use, those
-// of [ClientConfig], and those that a synchronous pair has announced.
+// Servers returns all URLs at which the client looks for its control plane: the one in use, those of [ClientConfig],
+// and those that the control plane has announced in [HeaderPlanes].
 func (c *Client) Servers() (servers []string) {
 	for _, u := range c.candidates(c.base()) {
 		servers = append(servers, u.String())
@@ -83,7 +83,8 @@ func (c *Client) verifiable(servers []string) (urls []*url.URL) {
 	return urls
 }
 
-// learn replaces the announced servers with those in a response. The list is empty once the pair is dissolved.
+// learn records the server addresses in a response's [HeaderPlanes], replacing those learned earlier. The header is
+// empty once the control plane no longer has a standby.
 func (c *Client) learn(req *http.Request, resp *http.Response) {
 	from, header := c.base(), resp.Header.Get(HeaderPlanes)
 	if c.conf.ServerOnly || resp.Header.Get(HeaderPosition) == "" || req.URL.Host != from.Host {
@@ -97,7 +98,7 @@ func (c *Client) learn(req *http.Request, resp *http.Response) {
 	}
 	urls := c.verifiable(announcedURLs(from, header))
 	if !containsURL(slices.Concat(c.servers, urls), from) && containsURL(c.standbys(), from) {
-		urls = append(urls, from) // a former standby that serves alone may not know its own address
+		urls = append(urls, from) // keep the server in use: a standby that has taken over may not announce its own address
 	}
 	a.from, a.header, a.servers = from, header, nil
 	for _, u := range urls {
@@ -112,7 +113,7 @@ func (c *Client) learn(req *http.Request, resp *http.Response) {
 func announcedURLs(from *url.URL, header string) (servers []string) {
 	addresses := strings.Fields(header)
 	if from.Scheme == "http" && !slices.ContainsFunc(addresses, func(a string) bool { return strings.HasSuffix(a, ":"+from.Port()) }) {
-		return nil // the port is forwarded, so these are the loopback addresses of another host
+		return nil // no announced port is the one we dialed, so we came through a forwarded port; the addresses are local to another host
 	}
 	for _, address := range addresses {
 		if !strings.ContainsAny(address, "%/,") { // skip IPv6 zones, which refer to another host's network interfaces

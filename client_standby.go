@@ -56,8 +56,8 @@ func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err erro
 	return c.send(req)
 }
 
-// locate switches the client to the server with the highest epoch, unless the current server is working. If no server
-// responds, the client keeps the current one.
+// locate switches the client to the server with the highest epoch (the one that started or took over last), unless the
+// current server is working. If no server responds, the client keeps the current one.
 func (c *Client) locate(ctx context.Context) {
 	if c.located.Load() {
 		return
@@ -111,15 +111,16 @@ func (c *Client) probe(ctx context.Context, server *url.URL) (status int, epoch 
 	return resp.StatusCode, epoch, nil
 }
 
-// Fence tells a control plane that a copy of it has taken over. It need not be kept secret, because its proof is valid
-// only for this epoch.
+// Fence is a message that tells a control plane to stop because a copy of it has taken over. The message need not be
+// kept secret, because Proof is valid only together with Epoch.
 type Fence struct {
 	Epoch uint64 `json:"epoch"` // epoch of the control plane that has taken over
 	Proof string `json:"proof"` // can be created only with the data directory's keys
 }
 
-// Fence stops the control plane, unless its history includes or supersedes the fence's epoch. The call needs no
-// credential. A control plane that stops responds with [CodeUnavailable].
+// Fence tells the control plane to stop because another one has taken over. The request has no effect if f.Epoch is
+// part of the receiver's own history, or is superseded by it. The call needs no credential. A control plane that stops
+// responds with [CodeUnavailable].
 func (c *Client) Fence(ctx context.Context, f Fence) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/fence", body: f, mutates: true, repeatable: true})
 }
@@ -134,8 +135,8 @@ func (c *Client) ReportStandby(ctx context.Context, r StandbyReport) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/standby/report", body: r, mutates: true, repeatable: true})
 }
 
-// Saw sets the latest known journal position, which the client sends with each call. A control plane whose history
-// lacks that position rejects the call and, if the caller is an administrator, stops.
+// Saw sets the latest known journal position, which the client sends with each call. A control plane whose journal lacks that
+// position has outdated data, so it rejects the call. If the caller is an administrator, the control plane also stops.
 func (c *Client) Saw(pos Position) {
 	c.seenMu.Lock()
 	defer c.seenMu.Unlock()

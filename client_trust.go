@@ -140,8 +140,9 @@ func (c *Client) recertify(req *http.Request, resp *http.Response) bool {
 	return true
 }
 
-// maxSigned limits how often one call is signed and sent. Each retry uses the run that the control plane last
-// reported, which can change again if it restarts.
+// maxSigned limits how often one call is signed and sent. A signature is valid for only one [Run] of the control
+// plane's process. A rejected call is signed again for the run that the response names, but another restart can
+// invalidate that signature too.
 const maxSigned = 3
 
 // signer signs the calls that present a worker key. A nil signer does nothing.
@@ -151,12 +152,13 @@ type signer struct {
 	known   atomic.Pointer[knownRun]
 }
 
-// knownRun is the control plane run that the worker signs for, and when the worker learned of it. The worker advances
-// the run's time with its monotonic clock, because its wall clock may be wrong.
+// knownRun identifies the control plane process for which the worker signs its calls. It holds a reading of that
+// process's clock, and the local time at which the reading arrived. The worker estimates the control plane's current
+// time from these with its monotonic clock, because its wall clock may be wrong.
 type knownRun struct {
 	run Run
 	at  time.Time
-	key *RunKey // nil if the control plane does not support run keys
+	key *RunKey // signing secret shared with that process; nil if the control plane does not support one
 }
 
 func newSigner(conf ClientConfig) *signer {
@@ -169,7 +171,7 @@ func newSigner(conf ClientConfig) *signer {
 	return s
 }
 
-// now returns the run with its estimated current time.
+// now returns h.run, with its time advanced to an estimate of the control plane's current clock.
 func (h *knownRun) now() Run {
 	return Run{ID: h.run.ID, Time: h.run.Time + time.Since(h.at).Milliseconds()}
 }
@@ -206,8 +208,9 @@ func (s *signer) sign(req *http.Request) error {
 	return nil
 }
 
-// prepareRetry reports whether a call was signed for the wrong run or time and can be signed again and resent. If so, it drains
-// and closes the response.
+// prepareRetry reports whether a rejected call should be signed again and resent. That is so if it was signed for
+// another control plane process or with the wrong time, and its body can be rewound. prepareRetry records the process
+// and time that the response names. Before it returns true, it drains and closes the response.
 func (s *signer) prepareRetry(req *http.Request, resp *http.Response) bool {
 	if s == nil || resp.StatusCode != http.StatusUnauthorized {
 		return false

@@ -31,7 +31,7 @@ func (c *Client) Register(ctx context.Context, r Registration) (Registered, erro
 
 // CheckWorker has the control plane run a test job on the calling worker, and returns the job's current state. All
 // calls return the same job until the worker registers again. The job is canceled if the worker is busy or takes no
-// jobs. The error is CodeConflict unless the worker is connected from host.
+// jobs. The error is CodeConflict unless the worker is connected from the given host.
 func (c *Client) CheckWorker(ctx context.Context, host WorkerHost) (Explanation, error) {
 	var reply Explanation
 	err := c.worker(ctx, "check", host, &reply, 0)

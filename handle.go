@@ -171,7 +171,7 @@ func (h *Handle) Log(ctx context.Context, q LogQuery) io.ReadCloser {
 	return &logReader{handle: h, ctx: ctx, cancel: cancel, query: q}
 }
 
-// WholeLog is Log, except that reading fails with [CodeConflict] where output is missing; see
+// WholeLog is like Log, but a read fails with [CodeConflict] when it reaches a gap in the stored output; see
 // [LogChunk.CheckWhole].
 func (h *Handle) WholeLog(ctx context.Context, q LogQuery) io.ReadCloser {
 	r := h.Log(ctx, q).(*logReader)
@@ -237,9 +237,9 @@ func (r *logReader) Close() error {
 	return nil
 }
 
-// repeat calls try until it succeeds or fails permanently. It retries unknown outcomes. It retries an unavailable or
-// overloaded control plane for restartFor, or indefinitely if patient is set or an earlier outcome was unknown. The
-// argument limit bounds the total time; 0 means until ctx is done.
+// repeat calls the function try until it succeeds or fails permanently. It retries after an error that leaves the
+// outcome unknown. If the control plane is unavailable or overloaded, it gives up after restartFor, unless "patient" is
+// true or an earlier outcome was unknown. In all cases "limit" bounds the total time; 0 means until ctx is done.
 func repeat(ctx context.Context, limit time.Duration, patient bool, try func() error) error {
 	backoff, start := retry.Backoff{First: repeatFirst, Max: repeatMost}, time.Now()
 	var unknown error

@@ -51,7 +51,7 @@ type actorClient interface {
 type endWatch struct {
 	service Service
 	open    map[JobID]bool
-	actor   actorClient // if nil, each call lists all unfinished jobs
+	actor   actorClient // if nil, next calls WaitAny with the IDs of all unfinished jobs
 	query   EndQuery
 }
 
@@ -61,7 +61,7 @@ func (w *endWatch) next(ctx context.Context) ([]*Job, error) {
 		return w.service.WaitAny(ctx, slices.Sorted(maps.Keys(w.open)), MaxWait/2)
 	}
 	page, err := w.actor.Ends(ctx, w.actor.Actor(), w.query)
-	if ErrorCode(err) == CodeNotFound { // a job is not a descendant, or the control plane is too old
+	if ErrorCode(err) == CodeNotFound { // one of the jobs is not the actor's descendant, or the control plane does not support Ends
 		w.actor = nil
 		return nil, nil
 	}

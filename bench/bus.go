@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
-// busPeer only publishes job events, as a control plane does. Its rate is an upper bound for any control plane that
-// keeps its bus up to date.
+// busPeer runs no jobs. It only publishes their events on the message bus, as a control plane does. No control plane
+// that publishes every event can sustain a higher rate.
 type busPeer struct {
 	bus  *bus.Bus
 	sink *bus.Sink

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// lab is the system under test for a column of the table: its servers, and the environment that scripts need to reach them.
+// lab is a system whose times fill a column of the results table. It consists of the system's servers and the
+// environment variables that benchmark scripts need to reach them.
 type lab interface {
 	start(ctx context.Context, dir string) error
 	environment() []string
@@ -26,7 +27,7 @@ type lab interface {
 // to the full size.
 const slurmJobs = 40
 
-// everyday measures programs from the shell, as users run them.
+// everyday is the benchmark that times common tasks by running shell commands, as a user would.
 type everyday struct {
 	program string // path of the entropy binary
 	rounds  int
@@ -37,7 +38,8 @@ type everyday struct {
 
 type cell struct{ row, column string }
 
-// compete runs the wanted rows and prints their table. A complete table is also written to a document.
+// compete runs the wanted rows of the benchmark and prints the results table. If every row ran, it also writes the
+// table into the file named by the last argument, unless that is "".
 func (e *everyday) compete(ctx context.Context, all []row, wanted []string, to string) (err error) {
 	rows, err := choose(all, wanted)
 	if err != nil || len(rows) == 0 {
@@ -85,7 +87,8 @@ func choose(all []row, wanted []string) ([]row, error) {
 	}), nil
 }
 
-// play starts a lab and, for each applicable row, times the scripts of the given columns in it.
+// play starts the system l and times each row's scripts for the given columns. It skips rows that have no script for
+// the last column, and rows whose field "far" (slow disks and network) differs from the argument.
 func (e *everyday) play(ctx context.Context, l lab, rows []row, far bool, columns ...string) error {
 	own := columns[len(columns)-1]
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.far != far || r.scripts[own] == "" })

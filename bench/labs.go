@@ -27,7 +27,7 @@ type servers struct {
 
 func (s *servers) environment() []string { return s.env }
 
-// add starts a server, and waits until the shell script in the argument ready succeeds.
+// add starts the server given by argv, and then repeats the shell script "ready" until it succeeds.
 func (s *servers) add(ctx context.Context, dir, ready string, argv ...string) error {
 	one, err := serve(ctx, filepath.Join(dir, strconv.Itoa(len(s.running))+".log"), func() error {
 		_, err := shell(ctx, dir, s.env, ready)

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// processorTime returns the whole machine's CPU time since boot, because the peers' servers and much of Entropy run in
-// separate processes. The machine should otherwise be idle.
+// processorTime returns the CPU time that the whole machine has used since boot. Measuring this process alone would miss most
+// of the work, because the benchmarked systems run in several processes. The machine should otherwise be idle.
 func processorTime() time.Duration {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {

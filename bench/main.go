@@ -30,7 +30,7 @@ type peer interface {
 	stop()
 }
 
-// contest is a row of the table, in which several peers run the same jobs.
+// contest is a group of rows in the results table, in which several job systems run the same jobs.
 type contest struct {
 	name  string
 	jobs  int
@@ -46,11 +46,11 @@ type entrant struct {
 // round holds the measurements from one run of one peer.
 type round struct {
 	rate float64 // jobs per second until done
-	all  float64 // CPU time per job in µs, over all processes, until settle returns
+	all  float64 // CPU µs per job, over all processes, including the background writes after the last job
 }
 
 func main() {
-	system.PaceCollector(os.Getenv) // as the entropy command does
+	system.PaceCollector(os.Getenv) // tune the garbage collector as the entropy command does
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "supervisor":

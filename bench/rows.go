@@ -19,7 +19,7 @@ type row struct {
 	work    string // description for the table; %d is the number of jobs
 	tool    string // name of the plain tool that serves as the baseline
 	jobs    int    // 0 means a single operation
-	far     bool   // Entropy has slow disks and a slow link; see entropyLab
+	far     bool   // run Entropy with simulated slow disks and network latency; see entropyLab
 	prepare string // not timed
 	scripts map[string]string
 }
@@ -57,7 +57,7 @@ func everydayRows(programs int) []row {
 		}},
 		{name: "100ms-far", work: "%d of the same; 10 ms a flush, 20 ms a round trip", tool: "`xargs -P4`", jobs: 300, far: true, scripts: map[string]string{
 			byEntropy: tenths,
-			byPlain:   "seq $N | " + slowFlushes + " " + xargs, // xargs never flushes, but tracing slows each new process
+			byPlain:   "seq $N | " + slowFlushes + " " + xargs, // xargs never flushes, but must pay strace's overhead as Entropy does
 		}},
 		{name: "loop", work: "%d submissions from a shell loop", tool: "`curl`", jobs: 100, scripts: map[string]string{
 			byEntropy: "for i in $(seq $N); do $E submit --hold -- true; done",
@@ -98,8 +98,8 @@ done`
 // failChain submits the chain of $n jobs, and checks that all of them have failed.
 const failChain = `{ $E submit --wait -f $n.yaml 2>&1 || true; } | grep "$n of $n jobs did not succeed"`
 
-// slurmArray runs a command $N times, and checks that each has made its output file. The flag
-// --wait would add up to 32 s, since it polls with a backoff.
+// slurmArray returns a script that runs a command $N times on Slurm and checks that each run made an output file. The
+// script polls squeue itself, because "sbatch --wait" polls with a backoff that would add up to 32 s.
 func slurmArray(command string) string {
 	return "sbatch --array=1-$N --wrap='" + command + `'; while [ -n "$(squeue -h -t PD,R,CG)" ]; do sleep .05; done; [ $(ls slurm-*.out | wc -l) = $N ]`
 }

@@ -7,9 +7,9 @@ import (
 	"weak"
 )
 
-// conductor runs the actors of a [Memory] so that they need no explicit shutdown. Each actor turn has its own
-// goroutine, and the runtime's timers hold only weak references to the actors. The actors therefore live exactly as
-// long as the Memory or a call to it.
+// conductor runs the actors of a [Memory] so that they need no explicit shutdown. An actor has a goroutine only while
+// it processes messages, and the runtime's timers hold only weak references to the actors. The actors therefore live
+// exactly as long as the Memory or a call to it.
 //
 // runtime.AddCleanup could not do this: it may run during the last call, and it runs outside
 // of a testing/synctest bubble.

@@ -17,8 +17,8 @@ import (
 // share a millisecond; in memory they often do, and a test's order would vary.
 type memoryJournal struct{ *memjournal.Journal }
 
-// Tap adds each job's number, as nanoseconds, to the time that the scheduler sees. The stored
-// job is not changed.
+// Tap passes each committed batch to f, after adding one nanosecond per job number to the EligibleAt of pending jobs.
+// The scheduler thus breaks ties in order of submission. The stored jobs are not changed.
 func (o memoryJournal) Tap(f func([]entropy.Change)) {
 	o.Journal.Tap(func(batch []entropy.Change) {
 		batch = slices.Clone(batch)
@@ -41,8 +41,8 @@ func (o memoryJournal) number(j *entropy.Job) uint64 {
 	return j.Number
 }
 
-// Job behaves like the real journal's Job: it fails once ctx is done, which aborts every call about a job, and it
-// returns a deep copy.
+// Job behaves like the real journal's Job in two ways. It returns a deep copy. It also fails once ctx is done, so that
+// every API call that looks up a job honors cancellation.
 func (o memoryJournal) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	j, err := o.Journal.Job(ctx, id)
 	if err := cmp.Or(ctx.Err(), err); err != nil {

@@ -36,7 +36,7 @@ func NewMemory() *Memory {
 	system, err := actors.Start(context.Background(), actors.Config{
 		Journal: memoryJournal{journal}, Numbers: journal, Store: files, Checkpoints: files,
 		Conductor: newConductor(), Version: "memory",
-		CheckNotify: func(context.Context, *entropy.JobSpec) error { return nil }, // a test cannot configure targets
+		CheckNotify: func(context.Context, *entropy.JobSpec) error { return nil }, // accept any notification target: tests cannot configure them
 	})
 	if err != nil {
 		panic(fmt.Sprintf("entropytest: start the actors: %v", err)) // an empty journal in memory cannot fail
@@ -59,8 +59,9 @@ func (m *Memory) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	return m.services.Submit(ctx, subs)
 }
 
-// Claim implements [entropy.WorkerService]. It withdraws the claim when ctx ends. A real control plane instead leaves
-// the claim open and lets unACKed assignments expire, but in a Memory they never expire.
+// Claim implements [entropy.WorkerService]. When ctx ends, it withdraws the worker's request for jobs. A real control
+// plane leaves the request open, and later takes back the assignments that the worker does not acknowledge. A Memory
+// never takes them back, so those jobs would be stuck.
 func (m *Memory) Claim(ctx context.Context, c entropy.ClaimRequest) (reply entropy.ClaimReply, err error) {
 	detached, answered := context.WithoutCancel(ctx), make(chan struct{})
 	go func() {
@@ -75,7 +76,8 @@ func (m *Memory) Claim(ctx context.Context, c entropy.ClaimRequest) (reply entro
 			}
 			return reply, err
 		case <-ctx.Done():
-			// Leave is repeated because it may arrive before the claim. If Leave fails, the claim fails too.
+			// Leave withdraws the claim. The loop repeats it because it may arrive before the claim does. Its error can be
+			// ignored: if Leave fails, the claim fails too.
 			_ = m.Leave(detached, entropy.LeaveRequest{Incarnation: c.Incarnation})
 		}
 	}

@@ -56,8 +56,8 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	return m
 }
 
-// worker connects the handlers of [Serve] to a [Memory]. Unlike a real worker it has no spool
-// and repeats no call, because neither side can crash or be cut off.
+// worker connects the handlers of [Serve] to a [Memory]. Unlike a real worker it keeps no results on disk and retries
+// no call, because neither side can crash or be cut off.
 type worker struct {
 	t           testing.TB
 	memory      *Memory
@@ -80,7 +80,8 @@ func (w *worker) failed(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// claim starts assignments until ctx ends. The scheduler keeps them within the slots.
+// claim requests jobs and starts them until ctx ends. It does not count free slots, because the scheduler never assigns
+// more jobs than the worker has slots.
 func (w *worker) claim(ctx context.Context) {
 	for seq := uint64(1); ctx.Err() == nil; seq++ {
 		reply, err := w.service.Claim(ctx, entropy.ClaimRequest{Incarnation: w.incarnation, ClaimSeq: seq, Want: serveSlots, Wait: longPoll})

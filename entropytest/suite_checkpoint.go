@@ -107,7 +107,7 @@ func testCheckpoints(s *suite) {
 	}
 }
 
-// proves H-10: only the live assignment's worker may save or read
+// proves H-10: only the worker that holds a job's current assignment may save or read its checkpoints
 func testCheckpointFence(s *suite) {
 	id := s.submit(saving(entropy.CheckpointPolicy{}))
 	w, thief := s.node("w1"), s.node("w2")
@@ -122,7 +122,8 @@ func testCheckpointFence(s *suite) {
 	_, err = thief.OpenCheckpointPart(s.ctx, id, a.AssignmentID, m.SHA256)
 	s.wantCode(err, entropy.CodeForbidden)
 	s.wantCode(thief.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "no"}), entropy.CodeForbidden)
-	_, err = s.Service.SetWorker(s.ctx, "w2", entropy.WorkerDrain, entropy.Operation{}) // otherwise the retry would wait for w2
+	// The retry would wait for a different worker, w2, if one were available.
+	_, err = s.Service.SetWorker(s.ctx, "w2", entropy.WorkerDrain, entropy.Operation{})
 	s.must(err)
 	w.accept(w.exit(a, 1))
 	second := w.start()

@@ -75,7 +75,8 @@ func testEventsFilter(s *suite) {
 	}
 }
 
-// proves H-4, H-8: a position from another history is rejected, and a reader at the end can wait for new events
+// proves H-4, H-8: a position that is not in this journal is rejected, and a reader at the end of the event feed can
+// wait for new events
 func testEventsPosition(s *suite) {
 	s.submit(command("true"))
 	page, err := s.Service.Events(s.ctx, entropy.EventFilter{Latest: true})
@@ -227,7 +228,7 @@ func testArtifacts(s *suite) {
 	s.wantCode(err, entropy.CodeSuperseded)
 }
 
-// proves W-7: a completion with missing artifacts gets the verdict reupload
+// proves W-7: a completion with missing artifacts gets VerdictReupload, which asks the worker to upload them
 func testArtifactMissing(s *suite) {
 	id := s.submit(command("true"))
 	w := s.node("w1")

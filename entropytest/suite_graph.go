@@ -454,7 +454,7 @@ func farFuture() *time.Time {
 	return &t
 }
 
-// proves J-10: a job whose dependencies are met still waits for its time
+// proves J-10: a job whose dependencies are met still waits for its NotBefore time
 func testDependencyAndDelay(s *suite) {
 	n := s.node("w1")
 	up := s.submit(once())

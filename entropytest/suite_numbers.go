@@ -30,7 +30,8 @@ func (s *suite) wantListed(f entropy.JobFilter, want ...entropy.JobID) {
 	}
 }
 
-// testNumbers checks that jobs, arrays and members get rising numbers that skip numeric IDs.
+// testNumbers checks that jobs, arrays and array members get increasing numbers, and that a number is skipped if a job
+// already uses it as its ID.
 func testNumbers(s *suite) {
 	first := s.job(s.submit(once()))
 	taken := entropy.JobID(strconv.FormatUint(first.Number+2, 10))
@@ -67,7 +68,8 @@ func testJobsByUserAndTime(s *suite) {
 	s.wantListed(entropy.JobFilter{Since: j.CreatedAt.Add(time.Millisecond)})
 }
 
-// testArrayLimit checks a list of indexes, and that MaxRunning also holds for the array's retry.
+// testArrayLimit checks that an array given as a list of indexes runs at most MaxRunning members at once, and that a
+// retry of the array does too.
 func testArrayLimit(s *suite) {
 	n := s.node("w1")
 	spec, err := entropy.ParseArray("3,7,9-10%2")
@@ -76,7 +78,7 @@ func testArrayLimit(s *suite) {
 	for range 2 {
 		running := []entropy.Assignment{n.start(), n.start()}
 		other := s.submit(once())
-		if got := n.run(0); got != other { // this job was submitted after the waiting members
+		if got := n.run(0); got != other { // the later job must overtake the members that the limit holds back
 			s.Fatalf("%s started while two members were running", got)
 		}
 		var order []entropy.JobID

@@ -39,7 +39,7 @@ func testClaimWaits(s *suite) {
 	}
 }
 
-// proves W-2: a repeat of a claim returns the original set, and gives out nothing new
+// proves W-2: a repeated claim returns the same assignments as the original, and no new ones
 func testClaimRepeat(s *suite) {
 	w := s.node("w1")
 	id := s.submit(command("true"))
@@ -72,7 +72,7 @@ func testClaimRequire(s *suite) {
 	}
 }
 
-// proves W-2: an ACK is idempotent and fenced by assignment and by worker
+// proves W-2: an ACK is idempotent and is accepted only for a current assignment, from the worker that holds it
 func testAck(s *suite) {
 	id := s.submit(command("true"))
 	w, other := s.node("w1"), s.node("w2")
@@ -103,7 +103,8 @@ func testAck(s *suite) {
 	}
 }
 
-// proves J-6: a refusal does not count against the retry limits, and excludes the worker unless it is transient
+// proves J-6: a worker's refusal of a job does not count against the retry limits. Unless the refusal is transient,
+// that worker is not offered the job again.
 func testRefuse(s *suite) {
 	id := s.submit(command("true"))
 	w1, w2 := s.node("w1"), s.node("w2")
@@ -239,7 +240,8 @@ func testNonRetryable(s *suite) {
 	}
 }
 
-// proves L-5, W-1: each new nonce increments the incarnation, a repeated one does not, and old agents get CodeStale
+// proves L-5, W-1: registering with a new nonce, as a restarted worker does, raises the worker's incarnation number.
+// Repeating a nonce does not. Calls with an older incarnation get CodeStale.
 func testRegister(s *suite) {
 	w := s.Worker("w1")
 	r := s.registration("w1")
@@ -273,7 +275,7 @@ func testRegister(s *suite) {
 	s.wantCode(err, entropy.CodeInvalid)
 }
 
-// proves W-5: the reply to a registration has a verdict on every assignment that the worker holds.
+// proves W-5: the reply to a registration tells the worker whether to keep or stop each assignment that it holds.
 func testInventory(s *suite) {
 	s.submit(command("sleep", "9"))
 	w := s.node("w1")

@@ -10,8 +10,8 @@ import (
 )
 
 // Actor makes a job an actor, which has its own token and a mailbox and can submit child jobs. Its handler uses these
-// through [Run.Lab], [Run.Parent] and [Receive]. While it has unfinished descendants it lends its slot to them, and
-// they are canceled if it is canceled or fails. Children do not inherit the option.
+// through [Run.Lab], [Run.Parent] and [Receive]. While the actor has unfinished descendants, they may use its slot on
+// the worker. They are canceled if the actor is canceled or fails. Children do not inherit the option.
 func Actor() Option { return func(r *request) { r.Spec.Actor = true } }
 
 // Key sets a message's idempotency key. Without one, the sender's next attempt sends a duplicate.
@@ -62,7 +62,8 @@ type Message[T any] struct {
 	Number uint64 // from 1, in the order in which the messages were stored
 	Body   T
 	From   *Handle // the actor that sent it; nil if it came from outside
-	// Ended is set if this is a notice that the child From has ended, and holds its final state; see [Ends].
+	// Ended is set if this is not a message but a notice that a child has ended; see [Ends]. It holds the child's final
+	// state, and From refers to the child.
 	Ended entropy.State
 
 	to *Run
@@ -83,7 +84,8 @@ func (m Message[T]) Reply(ctx context.Context, body any) error {
 }
 
 // Done permanently discards the messages up to and including the given number, which makes room in the mailbox. Later
-// attempts cannot receive them, so discard only the messages that the oldest retained checkpoint covers.
+// attempts cannot receive them. An attempt may resume from any retained checkpoint, so discard only messages that were
+// processed before the oldest one was saved.
 func (r *Run) Done(ctx context.Context, through uint64) error {
 	s, err := serviceOf[entropy.ActorService](r)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Two runs of a program in one attempt must not get the same children.
+// If one attempt runs a program several times, each run must generate different idempotency keys for its child jobs.
 func TestProgramsOfAnAttemptShareTheirCounts(t *testing.T) {
 	prefix, seen := filepath.Join(t.TempDir(), "count-"), map[string]bool{}
 	for range 3 {

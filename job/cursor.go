@@ -2,7 +2,8 @@ package job
 
 import "sync/atomic"
 
-// cursor is one receiving loop's view of the mailbox position that all loops of the attempt share.
+// cursor tracks how far one [Receive] loop has read the mailbox. All loops of an attempt also share one position, so
+// that each item goes to only one of them.
 type cursor struct {
 	shared *atomic.Pointer[uint64]
 	seen   *uint64 // the shared position as this loop last read or set it

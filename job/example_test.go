@@ -57,7 +57,7 @@ func ExampleEach() {
 	// [1 4 16]
 }
 
-// Identical submissions in the same hour are deduplicated into one job.
+// Identical submissions are deduplicated into one job. With a period of 0, that lasts until a day after the job ends.
 func ExampleUnique() {
 	ctx := context.Background()
 	lab := entropytest.Serve(new(testing.T), Square.Handle(square))

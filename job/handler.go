@@ -27,9 +27,9 @@ type Handler struct {
 // Func runs one attempt of a job. Its result is encoded as JSON and stored with the job.
 type Func func(ctx context.Context, run *Run) (any, error)
 
-// Handle returns a handler that runs jobs of this kind by calling do. An error or panic fails the attempt, and the job's
-// retry policy then applies; see [Permanent] and [RetryAfter]. The context is canceled when the job should stop. The
-// around functions are middleware for logs, metrics or traces; the first is outermost.
+// Handle returns a handler that runs jobs of this kind by calling the given function. An error or panic fails the
+// attempt, and the job's retry policy then applies; see [Permanent] and [RetryAfter]. The context is canceled when the
+// job should stop. The around functions are middleware for logs, metrics or traces; the first is outermost.
 func (k Kind[In, Out]) Handle(do func(ctx context.Context, in In) (Out, error), around ...func(Func) Func) Handler {
 	f := func(ctx context.Context, run *Run) (any, error) {
 		var in In
@@ -70,10 +70,10 @@ type Run struct {
 	Own          Lab // authenticated with the actor's token; nil for other jobs. See [Run.Lab]
 
 	received atomic.Pointer[uint64] // number of the last message that Receive yielded
-	ends     atomic.Pointer[uint64] // position of the last child-end notice yielded; nil unless Ends was used
+	ends     atomic.Pointer[uint64] // position of the last notice of a child's end that Receive yielded; nil unless Ends was used
 	mu       sync.Mutex
 	children map[string]int64 // number of children submitted, by spec hash
-	counters string           // for a command, the path prefix of counter files that its processes share; replaces the children map
+	counters string           // if set, the counts are kept in files with this path prefix instead, so that processes can share them
 }
 
 type runKey struct{}
@@ -87,8 +87,8 @@ func Current(ctx context.Context) *Run {
 	return r
 }
 
-// Progress reports that the handler has finished done of total units of work, with a short note. A total of 0 means
-// unknown. Progress is cheap enough to call often, and does nothing outside a handler.
+// Progress reports how many units of work the handler has finished, out of a total, with a short note. A total of 0
+// means unknown. Progress is cheap enough to call often, and does nothing outside a handler.
 func Progress(ctx context.Context, done, total int64, note string) {
 	if r := Current(ctx); r != nil {
 		r.Report(entropy.Progress{Done: done, Total: total, Note: note})

@@ -126,8 +126,8 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 	return entropy.SpawnAll(ctx, lab, subs)
 }
 
-// attemptOf returns the attempt that is submitting jobs: the handler's, or this process's if it runs as an actor's
-// command. Otherwise it returns nil.
+// attemptOf returns the job attempt from which new jobs are being submitted. In a handler, that is the attempt in ctx.
+// In a program that runs as an actor's command, it is a Run shared by the whole process. Otherwise it is nil.
 func attemptOf(ctx context.Context, lab Lab) *Run {
 	if r := Current(ctx); r != nil {
 		return r
@@ -143,7 +143,7 @@ func attemptOf(ctx context.Context, lab Lab) *Run {
 	return nil
 }
 
-// programs holds the *Run of a program that is an actor's command, by job ID.
+// programs caches the *Run that attemptOf creates when this process runs as an actor's command. The key is the job ID.
 var programs sync.Map
 
 // Failed is the error of a job that did not succeed.

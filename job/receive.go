@@ -97,7 +97,7 @@ type receiver struct {
 	service        entropy.ActorService
 	query          entropy.MailQuery
 	messages, ends cursor
-	confirmed      *uint64 // last position reported as read; each request confirms the messages before it
+	confirmed      *uint64 // last position reported to the control plane as read, which each request does through its After field
 }
 
 func (r *Run) newReceiver(s entropy.ActorService, options []ReceiveOption) *receiver {
@@ -123,7 +123,8 @@ func (in *receiver) next(ctx context.Context, wait time.Duration) (entropy.MailP
 		if err == nil {
 			in.confirmed = q.After
 		}
-		if entropy.ErrorCode(err) != entropy.CodeConflict || !in.messages.catchUp() { // retry only if another loop has saved a later position
+		// A conflict can mean that another loop has called Save; retry from there.
+		if entropy.ErrorCode(err) != entropy.CodeConflict || !in.messages.catchUp() {
 			return page, err
 		}
 	}

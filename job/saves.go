@@ -25,7 +25,8 @@ func SaveRequests(ctx context.Context) <-chan struct{} {
 	return nil
 }
 
-// Saved reports that the handler has finished a save, so that the worker can learn its cost.
+// Saved reports that the handler has finished a save requested through [SaveRequests]. The worker uses the time that
+// the save took to decide how often to request one.
 func Saved(ctx context.Context) {
 	if s, ok := currentSaver(ctx); ok {
 		s.Saved()

@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// An actor collects orders until it is idle, and then ships each. Whichever two steps fail, and although a
-// new order arrives at each failure, every order ships once.
+// An actor collects orders until it is idle, and then ships each with a child job. Its first two attempts fail at
+// varying points, and a new order arrives at each failure. Every order must still ship exactly once.
 func TestRetryTimesOutAtTheSamePlace(t *testing.T) {
 	for name, stop := range map[string]job.ReceiveOption{"idle": job.Idle(0), "childless": job.WhileChildren} {
 		for saves := range 8 {
@@ -35,7 +35,7 @@ func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 	lab := entropytest.Serve(t, ship.Handle(func(_ context.Context, batch []int) (any, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		shipped = append(shipped, batch[0]) // the whole batch identifies the child
+		shipped = append(shipped, batch[0]) // ship only the first order; the rest make the child's spec depend on all orders received
 		return nil, nil
 	}), shop.Handle(func(ctx context.Context, _ any) (any, error) {
 		r := job.Current(ctx)
@@ -79,8 +79,8 @@ func shipOrders(t *testing.T, stop job.ReceiveOption, saves int, failAt []int) {
 	}
 }
 
-// A retry does not time out before a message that an earlier attempt received. It also does not confuse a timer that it
-// has received with the one that it sets.
+// If an earlier attempt received a message, a retry gets that message instead of timing out. Here the message is the earlier
+// attempt's timer. The retry then sets an identical timer, which must be delivered too, not dropped as a duplicate.
 func TestRetryGetsWhatWasReceived(t *testing.T) {
 	driver := job.Define[any, []string]("driver", job.Actor())
 	lab := entropytest.Serve(t, driver.Handle(func(ctx context.Context, _ any) (got []string, err error) {

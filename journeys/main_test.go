@@ -40,7 +40,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runOnStage sets up the stage and runs this test binary again there, without root.
+// runOnStage copies everything that the tests need to a temporary directory, and runs this test binary again there
+// under an ordinary account.
 func runOnStage() error {
 	if os.Geteuid() == 0 {
 		os.Setenv("TMPDIR", "/tmp") // root's TMPDIR may be inaccessible to other accounts

@@ -22,7 +22,7 @@ func BenchmarkSqueue(b *testing.B) {
 		bed.Env = append(bed.Env, fmt.Sprintf("MODULE_%d=%s", i, strings.Repeat(rand.Text(), 8)))
 	}
 	bed.Sh("entropy slurm install --force bin && mkdir here && cd here && sbatch --hold --array=1-10000 --wrap true")
-	for busy := true; busy; { // the submission's events are still being relayed
+	for busy := true; busy; { // wait until the control plane has processed the submission's events and is idle
 		before := cpuTime(b, control.Pid())
 		await.Elapse(time.Second)
 		busy = cpuTime(b, control.Pid())-before > 30*time.Millisecond

@@ -191,7 +191,8 @@ exec unshare $APART "${@:3}"
 `
 
 // startEntropy starts a control plane and two workers that match the nodes of [startSlurm]. They share the commands and
-// the credentials with the user. They also share the directory work/, unless shipped is true.
+// the credentials with the user. They also share the directory work/, unless the argument "shipped" is true, in which
+// case each job runs in a copy of its directory.
 func startEntropy(t *testing.T, shipped bool) *cluster {
 	t.Helper()
 	c := newCluster(t)

@@ -24,7 +24,7 @@ if [ -t 0 ]; then echo terminal; else cat; fi
 exit ${STATUS:-0}
 `
 
-// optionTasks are the other commands that srun runs.
+// optionTasks holds the scripts, by name, that a test case can have srun run instead of optionProbe.
 var optionTasks = map[string]string{
 	"straggle": `[ $SLURM_PROCID = 1 ] && exec sleep 600`,
 	"prompt":   `printf 'prompt '; timeout 60 sh -c 'until test -s o.txt; do sleep 0.1; done' && echo was shown`,
@@ -40,8 +40,8 @@ var optionPlaces = []struct{ name, command, script string }{
 	{"step", "srun", `INSIDE=1 sbatch -W ${JOB:--n 4 --gres=gpu:2} --wrap 'srun $OPTION $OTHERS probe'`},
 }
 
-// TestEverySlurmOption takes the options of sbatch and srun from Slurm's own programs. In each place,
-// an option must have the effect that testdata/slurm-options.txt lists, or be named in a warning or an error.
+// TestEverySlurmOption takes the options of sbatch and srun from Slurm's own programs. Wherever it is written (see
+// optionPlaces), an option must have the effect that testdata/slurm-options.txt lists, or be named in a warning or an error.
 func TestEverySlurmOption(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()

@@ -28,8 +28,9 @@ var slurmCases []byte
 // casesAtOnce is how many cases run side by side. They mostly wait.
 const casesAtOnce = 6
 
-// TestBesideSlurm runs the scripts of testdata/slurm.txtar on a real Slurm and on Entropy, in a shared
-// and in a shipped directory. It compares what they print and the files that they leave.
+// TestBesideSlurm runs the scripts of testdata/slurm.txtar on a real Slurm and on two Entropy clusters. In one, the
+// workers share the user's directory; in the other, they get a copy of it. The test compares what the scripts print and
+// the files that they leave.
 func TestBesideSlurm(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -125,8 +126,9 @@ type normalizer struct {
 }
 
 var (
-	timeText   = regexp.MustCompile(`20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d|\w{3} \w{3} \d\d \d\d:\d\d:\d\d 20\d\d`)
-	retryText  = regexp.MustCompile(`srun: (Job \d+ step creation|Step created).*\n`) // Slurm frees a step's CPUs a moment after its end
+	timeText = regexp.MustCompile(`20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d|\w{3} \w{3} \d\d \d\d:\d\d:\d\d 20\d\d`)
+	// Slurm frees a step's CPUs late, so the next srun may report retries.
+	retryText  = regexp.MustCompile(`srun: (Job \d+ step creation|Step created).*\n`)
 	copyText   = regexp.MustCompile(`/[^\s=]*/scratch|/tmp/entropy-[\w-]{36,}`)
 	numberText = regexp.MustCompile(`[1-9]\d*`)
 )

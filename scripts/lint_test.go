@@ -5,8 +5,8 @@ import "testing"
 // lint runs scripts/lint with a PATH that has the fake linters and no installer.
 const lint = "PATH=$BIN bash scripts/lint"
 
-// newLintRepo returns a repository whose baseline has a file in each language. Its fake
-// linters print the files they are given, and fail if $FAIL is their name.
+// newLintRepo returns a repository with a file in each language, committed as the baseline (scripts/lint checks only
+// files added since). Its fake linters print the files they are given, and fail if $FAIL is their name.
 func newLintRepo(t *testing.T) *repo {
 	t.Helper()
 	r := newRepo(t)

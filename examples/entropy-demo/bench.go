@@ -15,7 +15,7 @@ import (
 
 const benchSeconds = 3
 
-// faults are the rows of the benchmark. Each starts without history.
+// faults are the rows of the benchmark. Each runs on a new cluster, whose analyzer has not learned anything yet.
 var faults = []struct {
 	name string
 	run  func(ctx context.Context, f *fleet) (string, error)
@@ -24,8 +24,8 @@ var faults = []struct {
 	{"1 % of attempts hang", hangs}, {"no fault", sound},
 }
 
-// bench runs each fault on three fleets at once: one with remedies, one with only suggestions, and a baseline of one
-// batch on the two healthy workers.
+// bench runs three clusters at once for each fault. The first applies remedies automatically, such as quarantining the
+// bad worker. The second only suggests them. The third is the baseline: it runs one batch on two healthy workers.
 func bench(ctx context.Context, c config, dir string) error {
 	say("Three workers of two slots, arrays of %d jobs of %d s, real processes", members, benchSeconds)
 	for i, fault := range faults {
@@ -115,7 +115,7 @@ func slowWorker(ctx context.Context, f *fleet) (string, error) {
 	return f.measureDetection(ctx, "slow", entropy.ChannelSlow, 3)
 }
 
-// hangs lets two of 200 jobs hang once: an early member of the first batch, and a late one of the fourth.
+// hangs runs five batches, in which two of the 200 jobs hang once: one early in the first batch, and one late in the fourth.
 func hangs(ctx context.Context, f *fleet) (string, error) {
 	var all []batch
 	var restarts []string

@@ -13,7 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// phi returns the mean system entropy per event over the whole hours between from and to.
+// phi returns the system entropy (how surprising the events were, in bits per event), averaged over the whole hours in
+// the given period.
 func phi(st *entropy.EntropyStatus, from, to time.Time) float64 {
 	bits, n := 0.0, 0.0
 	for _, h := range st.Hours {

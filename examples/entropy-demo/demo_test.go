@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 }
 
 // proves E-1, E-4, E-5, E-8, A-6: "make demo-entropy" succeeds on generated latencies, and fails if an expected step
-// does not happen. The test skips the verdict on the action, which takes a minute.
+// does not happen. The test does not wait for Entropy to judge whether the restart helped, because that takes a minute.
 func TestTheDemonstration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a control plane and a worker")

@@ -41,7 +41,8 @@ type fleet struct {
 	seconds   int // normal duration of a job
 }
 
-// startFleet starts a control plane and workers in a new directory. Stop it even after an error.
+// startFleet starts a control plane and workers in a new directory. The caller must stop the returned fleet even after
+// an error.
 func startFleet(ctx context.Context, binary, dir string, remedies bool, seconds int, workers ...string) (*fleet, error) {
 	f := &fleet{dir: dir, seconds: seconds}
 	data := filepath.Join(dir, "data")
@@ -96,7 +97,8 @@ func (f *fleet) spawn(binary, logFile string, args ...string) error {
 	return nil
 }
 
-// stop stops the workers and then the control plane. Call reap afterward to stop the supervisors.
+// stop stops the workers and then the control plane. Call reap afterward to stop the workers' supervisor processes,
+// which outlive the workers.
 func (f *fleet) stop() {
 	for i := len(f.processes) - 1; i >= 0; i-- {
 		c := f.processes[i]
@@ -122,7 +124,7 @@ type batch struct {
 	members []*entropy.Job
 }
 
-// run submits an array of 40 jobs and waits for it. A hung attempt times out after 20 usual durations.
+// run submits an array of 40 jobs and waits for it. A hung attempt times out after 20 times a job's normal duration.
 func (f *fleet) run(ctx context.Context, restartStuck bool) (b batch, err error) {
 	began := time.Now()
 	spec := entropy.JobSpec{Name: "sweep", Command: []string{"sh", "-c", member, f.dir, strconv.Itoa(f.seconds)}, RestartStuck: restartStuck,
@@ -161,7 +163,8 @@ func attemptsOn(until time.Time, batches ...batch) (n int) {
 	return n
 }
 
-// firstAlarm returns the first alarm about the bad worker on the given detection channel, or nil if there is none.
+// firstAlarm returns the first alarm of the given kind, such as "failing" or "slow", about the bad worker. It returns
+// nil if there is none.
 func (f *fleet) firstAlarm(ctx context.Context, channel string) (*entropy.Deviation, error) {
 	all, err := f.client.Deviations(ctx, entropy.DeviationFilter{Entity: "worker:" + badWorker, Channel: channel, Recent: true})
 	if err != nil || len(all) == 0 {
@@ -170,7 +173,7 @@ func (f *fleet) firstAlarm(ctx context.Context, channel string) (*entropy.Deviat
 	return &all[len(all)-1], nil
 }
 
-// restriction returns the bad worker's restriction, or nil.
+// restriction returns the restriction, such as a quarantine, that Entropy has placed on the bad worker, or nil.
 func (f *fleet) restriction(ctx context.Context) (*entropy.Restriction, error) {
 	workers, err := f.client.Workers(ctx)
 	for i := range workers {

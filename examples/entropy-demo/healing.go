@@ -108,7 +108,7 @@ func (s *healingStory) phase(ctx context.Context, name string) (float64, error) 
 	return phi, err
 }
 
-// phi returns the system entropy of the events since the last call.
+// phi returns the system entropy since the last call: how surprising the analyzer found the events, in bits per event.
 func (s *healingStory) phi(ctx context.Context) (float64, error) {
 	var st entropy.EntropyStatus
 	err := until(ctx, time.Minute, "the analyzer has seen everything", func() (bool, error) {

@@ -23,7 +23,7 @@ type config struct {
 	story   string        // service, worker or bench
 	data    string        // directory of public data sets
 	slower  float64       // slowdown factor of the faulty service
-	verdict bool          // wait about a minute for the verdict on the action
+	verdict bool          // wait about a minute for Entropy to judge whether the restart helped
 	keep    bool          // leave the directory for inspection
 	timeout time.Duration // limit on the whole demo
 }

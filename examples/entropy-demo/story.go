@@ -27,8 +27,8 @@ type story struct {
 	deviation  entropy.Deviation
 	suggestion entropy.Suggestion
 	action     entropy.ActionInfo
-	windows    int // number of slow windows until the slowdown was detected
-	healing    int // normal windows until recovery
+	windows    int // windows of measurements sent until the slowdown was detected
+	healing    int // windows sent after the restart until the recovery was detected
 	result     string
 	story      []string
 }
@@ -40,7 +40,7 @@ const (
 	serviceName = "service:edge"
 	step        = "request"
 	service     = `rm -f "$0/slow"; echo begun >> "$0/starts"; exec sleep 3600`
-	window      = 50 // measurements per analyzer window
+	window      = 50 // the analyzer evaluates measurements in windows of this many
 )
 
 const rules = `max_age: 0s          # the time of the story is behind the clock's
@@ -248,7 +248,7 @@ func (s *story) heal(ctx context.Context) error {
 	return fmt.Errorf("it has not recovered within %d windows", s.healing-1)
 }
 
-// judged waits for the verdict on the action.
+// judged waits until Entropy has judged whether the restart helped.
 func (s *story) judged(ctx context.Context) error {
 	if !s.config.verdict {
 		return nil

@@ -30,7 +30,7 @@ type demo struct {
 	progress *progress
 	witness  witness.Witness
 
-	victimSpool string // path of the victim's spool file
+	victimSpool string // path of the file in which the victim records its jobs and unreported results
 	gate        string // the directory that makes jobs wait; see script
 }
 
@@ -87,14 +87,15 @@ func (d *demo) play(ctx context.Context) error {
 	return d.conclude(ctx, total, took)
 }
 
-// startCluster starts the control plane and the workers. The victim connects through a link that can be cut.
+// startCluster starts the control plane and the workers. The victim, the worker that will be killed, connects through a
+// link that can be cut.
 func (d *demo) startCluster(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {
 		return err
 	}
 	d.control = d.lab.add(d.entropy, "control", func(dir string) []string {
-		// The victim's spooled result must still count, however long its restart takes.
+		// Use a long lease, so that the result left on the victim's disk is still accepted after a slow restart.
 		return []string{"control", "--data", dir, "--listen", address, "--lease-ttl", "10m", "--no-gossip"}
 	})
 	if err := d.control.start(); err != nil {
@@ -157,7 +158,7 @@ func freeAddress() (string, error) {
 	return l.Addr().String(), nil
 }
 
-// dial waits for the control plane's first credential and for its first answer.
+// dial waits until the control plane has written its admin token and answers requests, and sets d.client.
 func (d *demo) dial(ctx context.Context, url string) error {
 	return d.ready(ctx, func() error {
 		token, err := os.ReadFile(filepath.Join(d.control.dir, fabric.AdminTokenFile))
@@ -194,7 +195,8 @@ func (d *demo) ready(ctx context.Context, check func() error) error {
 	}
 }
 
-// begin runs the first few jobs to their end. Then it closes the gate and submits the others.
+// begin runs the first few jobs to completion. It then creates the gate directory and submits the other jobs, which
+// wait while that directory exists; see script.
 func (d *demo) begin(ctx context.Context, dirs []string) ([]entropy.JobID, error) {
 	first, err := submit(ctx, d.client, dirs[:len(dirs)/16], "")
 	if err != nil {
@@ -214,7 +216,8 @@ func (d *demo) begin(ctx context.Context, dirs []string) ([]entropy.JobID, error
 	return append(first, rest...), err
 }
 
-// killAndRestart kills a worker, then the control plane, starts both again, and opens the gate.
+// killAndRestart kills a worker and then the control plane, and restarts both. It then removes the gate directory,
+// which lets the waiting jobs finish.
 func (d *demo) killAndRestart(ctx context.Context) error {
 	if err := d.strike(ctx); err != nil {
 		return err

@@ -105,7 +105,8 @@ func TestTheLink(t *testing.T) {
 	}
 }
 
-// Killing a machine kills only its own processes, by whichever attribute they are matched to it.
+// Killing a machine must kill only its own processes. They are recognized by their command line, working directory,
+// environment or parent.
 func TestWhatBelongsToAMachine(t *testing.T) {
 	all := []harness.Process{
 		{PID: 10, Parent: 1, Command: "entropy worker --data /d/lab-1 --token-file /d/join.token"},

@@ -106,7 +106,7 @@ const goneTimeout = 10 * time.Second
 // kill simulates a power loss on the machines. It sends SIGKILL to every process, parents first, so that none can record its
 // child's death. The processes passed in the first argument are killed first, without the delay of a new scan.
 func (l *lab) kill(seen []harness.Process, machines ...*machine) error {
-	killed := map[int]bool{} // an exiting process can no longer be matched to its machine
+	killed := map[int]bool{} // remember the PIDs: an exiting process loses the /proc details that identify its machine
 	for _, p := range seen {
 		killed[p.PID] = true
 		syscall.Kill(p.PID, syscall.SIGKILL)

@@ -83,7 +83,7 @@ func (p *progress) until(ctx context.Context, n int) error {
 	}
 }
 
-// succeeded returns the newest count.
+// succeeded returns the number of jobs that had succeeded at the last poll.
 func (p *progress) succeeded() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

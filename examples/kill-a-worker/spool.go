@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// readSpool returns the assignments in a worker's spool. It reads a copy, which may end in a partial write. An
-// incomplete record is ignored, just as after a power cut.
+// readSpool returns the assignments in a worker's spool, the file that records its running jobs and unreported results.
+// It reads a copy, which may end in a partial write. An incomplete record is ignored, just as after a power cut.
 func readSpool(ctx context.Context, file string) (running, finished []entropy.Held, err error) {
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -23,8 +23,8 @@ const (
 	pollInterval = 20 * time.Millisecond
 )
 
-// strike kills the victim while it runs at least two jobs and has an unreported result. To get
-// there, it cuts the victim's cable and lets one job through the gate.
+// strike kills the victim worker while it runs at least two jobs and has an unreported result. To reach that state, it
+// disconnects the worker from the control plane and then lets one of its waiting jobs finish.
 func (d *demo) strike(ctx context.Context) error {
 	jobs, err := d.busy(ctx, d.victim, wantRunning+1)
 	if err != nil {
@@ -59,7 +59,7 @@ func (d *demo) busy(ctx context.Context, m *machine, n int) ([]witness.Seen, err
 	}
 }
 
-// finish lets a job through the gate, and waits until its result is in its worker's spool.
+// finish creates the file that a job is waiting for, and waits until the job's worker has saved the result on disk.
 func (d *demo) finish(ctx context.Context, m *machine, job witness.Seen) error {
 	if err := os.WriteFile(filepath.Join(d.gate, string(job.AssignmentID)), nil, 0o644); err != nil {
 		return err
@@ -75,8 +75,8 @@ func (d *demo) finish(ctx context.Context, m *machine, job witness.Seen) error {
 	}
 }
 
-// living returns the running assignments that have one of the given processes. The others are just starting, or are
-// having their artifacts collected.
+// living returns the running assignments that own at least one of the given processes. An assignment without a process
+// is just starting, or is having its artifacts collected.
 func living(running []entropy.Held, processes []harness.Process) (out []witness.Seen) {
 	ids := assignments(processes)
 	for _, h := range running {

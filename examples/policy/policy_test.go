@@ -20,7 +20,7 @@ func TestOutsideTheCheckout(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if to == "go.mod" { // the same versions, as go get would write them
+		if to == "go.mod" { // keep the repository's dependency versions, as go get would
 			own := "module example.org/mine\n"
 			_, rest, _ := strings.Cut(string(text), "\n")
 			text = []byte(own + rest + "\nrequire github.com/entropy-fabric/entropy v0.0.0\nreplace github.com/entropy-fabric/entropy => " + root + "\n")

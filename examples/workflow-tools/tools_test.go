@@ -79,7 +79,7 @@ type lab struct {
 	t *testing.T
 }
 
-// newLab starts a lab. The user has the directory tools on PATH, and the workers do not.
+// newLab starts a lab. The given directory is on the user's PATH, but not on the workers'.
 func newLab(t *testing.T, tools string) *lab {
 	t.Helper()
 	l := &lab{testbed.New(t), t}
@@ -125,7 +125,7 @@ func (l *lab) runAndKill(command string) string {
 		l.t.Fatalf("no task ran for %s", report())
 	}
 	l.run("cd ~/" + victim + "/data/worker-state" + freeze)
-	leftovers.Sweep(filepath.Join(l.Dir, victim)) // the agent, the supervisor and the jobs all name that directory
+	leftovers.Sweep(filepath.Join(l.Dir, victim)) // kills the worker and its jobs, whose processes all refer to that directory
 	if await.UntilWithin(l.t, 5*time.Minute, report, ended); l.run("cat ~/exit") != "0" {
 		l.t.Fatalf("failed: %s", report())
 	}

@@ -12,7 +12,7 @@ import (
 // to its login file, with one certificate per token.
 func (f *Finder) Certified(conf entropy.ClientConfig) entropy.ClientConfig {
 	if dir := f.attemptDir(conf.Token); dir != "" {
-		return CertifiedIn(dir, conf) // these files are removed with the attempt
+		return CertifiedIn(dir, conf) // in a job, use the attempt's temporary directory, so that the key is deleted with it
 	}
 	beside := f.LoginFile()
 	if beside == "" {

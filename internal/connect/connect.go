@@ -123,7 +123,7 @@ func (f *Finder) Token(server string) (string, error) {
 	if server != local && !OnLoopback(server) {
 		return "", noToken(server).WithHint("sign in with entropy login, or set --token-file or ENTROPY_TOKEN_FILE")
 	}
-	dir, _ := f.ControlDir() // the method local has already checked this error
+	dir, _ := f.ControlDir() // cannot fail: f.local, above, made the same call
 	file := filepath.Join(dir, AdminTokenFile)
 	token, err := fileOr(file, "")
 	if err == nil && token == "" {
@@ -137,8 +137,9 @@ func noToken(server string) *entropy.Error {
 	return entropy.Errorf(entropy.CodeUnauthorized, "no token found for %s", server)
 }
 
-// Roots returns the CAs to trust for server: those in the configured CA file or, for a loopback server and a token
-// without a CA pin, the local control plane's. If it returns nil, the token's pin or the system roots apply.
+// Roots returns the CAs to trust for server. A configured CA file takes precedence. Otherwise, if the server is on
+// loopback and the token is not a ticket (which names its own CA), Roots returns the local control plane's CA. A nil
+// result means that the ticket's CA or the system's CAs apply.
 func (f *Finder) Roots(server, token string) (*x509.CertPool, error) {
 	if file := cmp.Or(f.CAFile, f.Getenv("ENTROPY_CA_FILE")); file != "" {
 		return ReadRoots(file)
@@ -238,7 +239,7 @@ func ReadToken(file string) (string, error) {
 	return CheckToken(file, string(b))
 }
 
-// CheckToken validates and returns the single token in text. The argument where describes the token's source for error
+// CheckToken validates and returns the single token in text. The first argument describes the token's source for error
 // messages.
 func CheckToken(where, text string) (string, error) {
 	token := strings.TrimSpace(text)

@@ -18,8 +18,8 @@ type exitError struct {
 
 func (e *exitError) Unwrap() error { return e.error }
 
-// mark wraps err in an exitError and applies set to it. The result keeps any retry instructions that err already has,
-// except for a snooze.
+// mark wraps err in an exitError, which the callback then modifies. If err already wraps an exitError, the new one
+// starts with the same code, permanent and after fields, but not its snooze flag.
 func mark(err error, set func(*exitError)) error {
 	if err == nil {
 		err = errors.New("the handler failed without giving an error")

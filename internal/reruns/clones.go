@@ -6,9 +6,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// MergeClones treats a job as a rerun of an older job if the two differ only in which run of a dependency they wait
-// for, as after "entropy clone --after". The jobs must be fully loaded, already indexed, and ordered oldest first. The
-// map argument maps all runs of one dependency to the same ID.
+// MergeClones records that a job is a rerun of an older job if it is a copy made as by "entropy clone --after". Such a copy
+// has the same spec as the older job, but waits for a different run of the same dependency. The jobs must be fully loaded,
+// already indexed, and ordered oldest first. The second argument must map all runs of one dependency to the same ID.
 func (x *Index) MergeClones(jobs []*entropy.Job, work map[entropy.JobID]entropy.JobID) error {
 	waiting := make(map[string][]*entropy.Job) // the jobs that have no clone yet, by hash
 	for _, j := range jobs {

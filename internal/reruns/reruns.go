@@ -47,8 +47,8 @@ func NewIndex(source Source) *Index {
 		make(map[entropy.JobID][]*entropy.Job), make(map[listing]bool)}
 }
 
-// Add indexes jobs and the runs that they retry. A retry without a label, as created by release 0.3.0, becomes known
-// only through Add.
+// Add indexes the given jobs and the earlier runs that they retry. Retries created by release 0.3.0 lack the label by
+// which [Index.Runs] searches, so the index knows them only if they are passed to Add.
 func (x *Index) Add(ctx context.Context, jobs ...*entropy.Job) error {
 	for _, j := range jobs {
 		x.jobs[j.ID] = j
@@ -61,8 +61,8 @@ func (x *Index) Add(ctx context.Context, jobs ...*entropy.Job) error {
 	return nil
 }
 
-// Known returns the indexed runs of a job that was added, including the job. Its first run comes first, unless that was
-// pruned. The caller must not change the slice.
+// Known returns all runs of j that are in the index, including j, which must have been passed to [Index.Add]. The
+// original job comes first, unless it was pruned. The caller must not change the slice.
 func (x *Index) Known(j *entropy.Job) []*entropy.Job { return x.runs[x.first[j.ID]] }
 
 // Runs is like [Index.Known], but first looks up the job's other runs. The job must not be a whole array.
@@ -106,7 +106,7 @@ func (x *Index) firstOf(ctx context.Context, j *entropy.Job) (first entropy.JobI
 		}
 		switch {
 		case entropy.ErrorCode(err) == entropy.CodeNotFound, err == nil && (old.TenantName() != j.TenantName() || old.CreatedAt.After(j.CreatedAt)):
-			first, err = entropy.JobID(j.TenantName()+"/")+id, nil // the first run was pruned; its ID may be reused
+			first, err = entropy.JobID(j.TenantName()+"/")+id, nil // the first run was pruned; the prefix avoids a clash with a new job that reuses its ID
 		case err == nil && old.State != entropy.Succeeded:
 			first, err = x.firstOf(ctx, old)
 		}
@@ -125,7 +125,8 @@ func Current(runs []*entropy.Job) (current *entropy.Job) {
 	return current
 }
 
-// Unsuccessful reports whether a job, or any of an array's [MemberStates], is failed or canceled.
+// Unsuccessful reports whether a job has failed or was canceled. For an array, it reports whether that is true of any
+// member, as counted by [MemberStates].
 func Unsuccessful(j *entropy.Job) bool {
 	if j.Array == nil {
 		return j.State == entropy.Failed || j.State == entropy.Canceled

@@ -10,7 +10,7 @@ import (
 // Backoff produces delays that double from First up to Max. It is not safe for concurrent use.
 type Backoff struct {
 	First, Max time.Duration
-	// Jitter draws each delay from the upper half of its range, so that callers that failed together do not retry
+	// Jitter replaces each delay d with a random one between d/2 and d, so that callers that failed together do not retry
 	// together.
 	Jitter bool
 

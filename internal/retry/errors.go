@@ -11,8 +11,8 @@ func Busy(err error) bool {
 // Unrecorded reports whether a call had no effect for a temporary reason: [Busy], or a full disk.
 func Unrecorded(err error) bool { return Busy(err) || core.ErrorCode(err) == core.CodeDiskFull }
 
-// Unknown reports whether a failed call may have had its effect. Only an idempotent call may be
-// repeated then, and if no later try gets an answer, this error is the one to report.
+// Unknown reports whether a failed call may nevertheless have taken effect. Such a call may be retried only if it is
+// idempotent. If no retry gets an answer, report this error rather than a later one, because the outcome is still unknown.
 func Unknown(err error) bool { return core.ErrorCode(err) == core.CodeUnknown }
 
 // Unanswered reports whether the server could not be reached or gave no answer.

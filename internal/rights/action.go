@@ -12,8 +12,9 @@ func Requested(who entropy.Principal, a *entropy.Action) bool {
 	return Is(who, a.Principal, a.CreatedAt)
 }
 
-// WroteAction reports whether the caller wrote an action's arguments. A user who replays a dead letter or fires
-// a schedule is the requester of an action that another user wrote; such a request names its cause or its schedule.
+// WroteAction reports whether the caller both requested an action and wrote its arguments. The two can differ: a user
+// who replays a failed request or fires a schedule requests an action that someone else may have written. Those actions
+// are recognized by their CausationID or by the schedule's name in their source.
 func WroteAction(who entropy.Principal, a *entropy.Action) bool {
 	var e entropy.Event
 	return Requested(who, a) && a.CausationID == "" && json.Unmarshal(a.Request, &e) == nil && e.Source.NS["schedule"] == ""

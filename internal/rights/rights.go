@@ -19,7 +19,7 @@ func User(principal string) (name string, ok bool) {
 	return strings.CutPrefix(principal, string(entropy.RolePerson)+":")
 }
 
-// Holder returns the principal that is recorded for calls with a token.
+// Holder returns the principal, such as "person:alice", to which calls made with the token are attributed.
 func Holder(t *entropy.TokenInfo) string {
 	if t.Role == entropy.RolePerson {
 		return entropy.Principal{Role: t.Role, Name: t.Name}.String()
@@ -35,7 +35,8 @@ func Describe(principal string) string {
 	return "token " + principal
 }
 
-// Is reports whether the caller is the principal recorded at the given time, and not a later user with the same name.
+// Is reports whether the caller is the principal named in a record that was made at the given time. A user who was
+// created after that time is a different person, even if the name is the same.
 func Is(who entropy.Principal, principal string, at time.Time) bool {
 	return who.String() == principal && !at.Before(who.Since)
 }
@@ -49,7 +50,8 @@ func Scope(who entropy.Principal) string {
 	return fmt.Sprint(who.String(), " ", who.Since.UnixMilli())
 }
 
-// Newer reports whether a was submitted after b. If so, a reference in b to a's ID means an older, pruned job.
+// Newer reports whether job a was submitted after job b. If so, b cannot refer to a: any mention of that ID in b means
+// an older job, which was pruned before the ID was reused.
 func Newer(a, b *entropy.Job) bool {
 	if a.Number != 0 && b.Number != 0 { // numbers only rise, whatever the clock does
 		return a.Number > b.Number

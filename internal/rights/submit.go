@@ -65,7 +65,7 @@ func HiddenError(names []string) error {
 		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
 }
 
-// checkReferences rejects a spec that refers to a job that the caller may not access. The map reached caches the jobs
+// checkReferences rejects a spec that refers to a job that the caller may not access. The map argument caches the jobs
 // that have passed the check.
 func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, call []entropy.Submission, reached map[entropy.JobID]bool) error {
 	if s.Who.Within() == "" {
@@ -79,7 +79,7 @@ func (s Submitter) checkReferences(ctx context.Context, spec *entropy.JobSpec, c
 		switch missing := entropy.ErrorCode(err) == entropy.CodeNotFound; {
 		case err != nil && !missing:
 			return err
-		case missing && creates(call, d.Job): // only for a missing job: reusing an existing ID grants no access
+		case missing && creates(call, d.Job): // allow a job that this call creates, but only if its ID is not already taken
 		case s.Who.Role == entropy.RoleJob && (missing || j.ID != s.Actor.ID && !j.DescendsFrom(s.Actor)):
 			return entropy.Errorf(entropy.CodeNotFound, "job %.64s is not a descendant of job %s, whose token makes this request", d.Job, s.Actor.ID)
 		case missing || j.TenantName() != s.Who.Within():

@@ -21,8 +21,9 @@ func IsPublicVariable(name string) bool {
 // maxRetries bounds the chain of retries that SetVariables follows.
 const maxRetries = 100
 
-// SetVariables reports whether the caller set all of a job's environment variables, by submitting it or writing its
-// schedule, and by making every retry that changed them. It returns false if the records no longer show this.
+// SetVariables reports whether all of a job's environment variables came from the caller. The caller must have
+// submitted the original job or written its schedule, and must have made every retry that changed the variables. It
+// returns false if the records needed to check this are gone.
 func SetVariables(ctx context.Context, records Records, who entropy.Principal, j *entropy.Job) bool {
 	for n := 0; j.Spec.RetryOf != ""; n++ {
 		old, err := records.Job(ctx, j.Spec.RetryOf)
@@ -43,8 +44,8 @@ func SetVariables(ctx context.Context, records Records, who entropy.Principal, j
 		own, _ := Owns(ctx, records, who, j)
 		return own
 	}
-	// Earlier releases recorded the schedule, or the user who fired it, instead of its author. The job may predate the
-	// current author's definition.
+	// The job came from a schedule in an earlier release. Its principal is then the schedule or the user who fired it, so look up
+	// the schedule's author. That author set the variables only if the job is no older than the author's version of the schedule.
 	x, err := records.Schedule(ctx, j.TenantName()+"/"+name, 0)
 	if err == nil {
 		j, err = Submitted(ctx, records, j)
@@ -61,8 +62,8 @@ func Owns(ctx context.Context, records Records, who entropy.Principal, j *entrop
 	return err == nil && Is(who, j.Principal, j.CreatedAt), err
 }
 
-// Submitted returns a job whose creation time is when j was submitted: j itself, or the array
-// of a member that may have been created later.
+// Submitted returns the record whose CreatedAt is the time at which j was submitted. That is usually j itself. Large
+// arrays create their members in batches, so for a member beyond the first batch it returns the array.
 func Submitted(ctx context.Context, records Records, j *entropy.Job) (*entropy.Job, error) {
 	if m := j.Spec.Array; m != nil && m.Index >= entropy.ArrayPiece {
 		return records.Job(ctx, m.Of)

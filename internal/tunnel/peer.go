@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// Silence is the idle timeout of a connection. Each side sends a ping every third of it.
+	// Silence is the idle timeout of a connection. To keep the connection open, each side sends a ping every Silence/3.
 	Silence = 45 * time.Second
 	// maxOrders limits the number of queued signal and resize frames.
 	maxOrders = 64
@@ -25,8 +25,8 @@ type Config struct {
 	// In holds a writer for each incoming stream. A writer that is an io.Closer is closed at the end of its stream.
 	// After a write error, the rest of that stream is discarded.
 	In []io.Writer
-	// OnlyOut and OnlyIn make the tunnel finish as soon as its outgoing or incoming streams, respectively, have ended,
-	// regardless of the other direction.
+	// OnlyOut makes the tunnel finish as soon as its outgoing streams have ended, even if incoming ones are still open.
+	// OnlyIn does the reverse.
 	OnlyOut, OnlyIn bool
 	// Attempt is the job's attempt number, which is sent to the other side.
 	Attempt int

@@ -32,9 +32,8 @@ func AdoptOrphans() error {
 	return nil
 }
 
-// Descendants returns every living process below this one, parents first.
-// It reaps orphans that have ended, except for the pids in known, which the
-// caller waits for.
+// Descendants returns every living process below this one, parents first. It reaps orphans that have ended, except for
+// the given PIDs, which the caller waits for itself.
 func Descendants(known []int) ([]Process, error) {
 	dirs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -81,7 +80,7 @@ func readProcess(dir string) (Process, bool) {
 	return p, true
 }
 
-// readDetails reads the fields that identify a process's simulated machine. They stay empty if the process has exited.
+// readDetails reads the process's command line, working directory and environment. They stay empty if it has exited.
 func (p *Process) readDetails() {
 	dir := filepath.Join("/proc", strconv.Itoa(p.PID))
 	argv, _ := os.ReadFile(filepath.Join(dir, "cmdline"))

@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/examples/kill-a-worker/witness"
 )
 
-// tellAll builds job histories from lines of the form "job type assignment attempt".
+// tellAll builds job histories from lines of the form "JOB EVENT-TYPE [ASSIGNMENT]".
 func tellAll(t *testing.T, lines ...string) map[entropy.JobID]*story {
 	t.Helper()
 	stories := map[entropy.JobID]*story{}

@@ -42,7 +42,7 @@ func (s *story) addEvent(e *entropy.Event) error {
 		s.attempt = a.Attempt
 		s.assigned = append(s.assigned, a.AssignmentID)
 	case entropy.JobReleased, entropy.JobRefunded:
-		if a.Cause == entropy.CauseReturned { // a grant that never started is no attempt, and cannot win
+		if a.Cause == entropy.CauseReturned { // the assignment was given back before it started, so it is not an attempt
 			s.attempt--
 			s.assigned = slices.DeleteFunc(s.assigned, func(id entropy.AssignmentID) bool { return id == a.AssignmentID })
 		}

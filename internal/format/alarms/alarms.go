@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// The alarm kinds. Clients see these values, so they must not change. Trailing comments give the format of the subject.
+// The alarm kinds. Clients see these values, so they must not change. Trailing comments give the format of the alarm's
+// Subject field.
 const (
 	Other = "other" // from a source that provides only text
 
@@ -28,7 +29,7 @@ const (
 	Fast       = entropy.ChannelFast    // WORKER/TENANT
 	Braked     = "braked"               // WORKER/TENANT
 	Hanging    = "hanging"              // WORKER/TENANT
-	Stuck      = entropy.ChannelStuck   // JOB; empty for the alarm that counts the remaining stuck jobs
+	Stuck      = entropy.ChannelStuck   // JOB; empty for the summary alarm about stuck jobs that are not listed individually
 	Restricted = "restricted"           // WORKER/TENANT/RESTRICTION
 
 	ClockUnsettled = "clock_unsettled"
@@ -91,12 +92,11 @@ func Key(a entropy.Alarm) string {
 // amounts matches the numbers in a text that change while its alarm lasts. It does not match digits inside a name.
 var amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
 
-// TextKey returns the key that earlier releases, which had no typed alarms, used: the alarm's text without the numbers
-// that vary.
+// TextKey returns the alarm's text without the numbers that vary. Releases without alarm kinds use this as the alarm's key.
 func TextKey(a entropy.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
 
-// Of returns the alarms of a status. An older control plane sends only text; of that, Of
-// recognizes the kinds that the CLI reacts to.
+// Of returns the alarms of a status. An older control plane sends only the alarms' text. In that case, the few kinds
+// that the CLI reacts to are recognized from the text, and the rest get the kind [Other].
 func Of(st *entropy.Status) []entropy.Alarm {
 	if len(st.AlarmDetails) > 0 {
 		return st.AlarmDetails

@@ -19,9 +19,10 @@ const (
 	mostOccurrences = 50 * 366 * mostPerDay
 	// lastYear is the year in which the expansion of an endless rule stops.
 	lastYear = 2200
-	// longestInterval keeps the library's date arithmetic from overflowing.
+	// longestInterval is the largest INTERVAL allowed in a rule. It keeps the date arithmetic of package rrule from overflowing.
 	longestInterval = 10_000
-	// mostPositions and mostDays bound the lists that the library searches for every day.
+	// mostPositions limits a rule's BYSETPOS values, and mostDays limits the months, weeks and days that it lists. Package
+	// rrule searches these lists for every day, so long ones are slow.
 	mostPositions = 31
 	mostDays      = 500
 )
@@ -106,8 +107,9 @@ func checkWork(o rrule.ROption, start time.Time) error {
 	case len(o.Bymonth)+len(o.Byweekno)+len(o.Byyearday)+len(o.Bymonthday)+len(o.Byweekday) > mostDays:
 		return fmt.Errorf("it lists more than %d months, weeks and days", mostDays)
 	}
-	// The library searches for a match until the year 9999, regardless of UNTIL. The calendar repeats every 400 years, so
-	// a trial that starts 200 to 600 years before 9999 gives the same answer sooner.
+	// Check that some date matches the rule. If none does, package rrule searches until the year 9999, regardless of
+	// UNTIL. To shorten that search, start it 200 to 600 years before 9999. Moving the start by a multiple of 400 years
+	// gives the same answer, because the calendar repeats with that period.
 	o.Dtstart, o.Until, o.Count = wall(start, time.UTC).AddDate((9799-start.Year())/400*400, 0, 0), time.Time{}, 0
 	trial, err := rrule.NewRRule(o)
 	if err != nil {

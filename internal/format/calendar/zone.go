@@ -86,7 +86,8 @@ func (d *definition) similar() *time.Location {
 		if south {
 			a, b = b, a
 		}
-		// Outlook starts both STANDARD and DAYLIGHT in January 1601, which does not reveal the hemisphere.
+		// The months in which STANDARD and DAYLIGHT start reveal the hemisphere. Outlook starts both in January 1601, so
+		// accept either hemisphere if the months are equal.
 		if a.Format("-0700") == d.standard.offset && b.Format("-0700") == d.daylight.offset &&
 			(month(d.daylight) == month(d.standard) || month(d.daylight) > month(d.standard) == south) {
 			return zone

@@ -21,7 +21,7 @@ type field struct {
 	offset uintptr
 	omit   func(p unsafe.Pointer) bool // reports whether to omit the field; nil if it is never omitted
 	write  writer
-	word   int // fast path: offset of a machine word that is zero only if the field is omitted; -1 if none
+	word   int // if the machine word at this offset in the field is 0, skip the field without calling omit; -1 if none
 }
 
 // Appender returns a function that appends the JSON of a struct to b. The struct's top-level json.RawMessage fields
@@ -197,7 +197,8 @@ func structWriter(t reflect.Type, trustRaw bool) writer {
 	}
 }
 
-// emptyWord returns the offset of a machine word in t that is zero only if the field is omitted, or -1; see field.word.
+// emptyWord returns the offset of a machine word in a value of type t, such as a string's length. If that word is zero,
+// the field can be omitted without further checks. It returns -1 if there is no such word.
 func emptyWord(t reflect.Type, options string) int {
 	const size = unsafe.Sizeof(uintptr(0))
 	switch kind := t.Kind(); {

@@ -101,8 +101,9 @@ type Reader struct {
 	Wrote func(*entropy.Event) bool
 }
 
-// SeesAll reports whether a caller may see unredacted values that others set. Among users, only admins may. Any other
-// caller is an admin token, or can reach only its own records or, for a job, those of its descendants.
+// SeesAll reports whether a caller may see unredacted values that others set. Among users, only admins may. Callers
+// that are not users always may: they either hold an admin token, or can access only their own records (for a job, also
+// those of its descendants).
 func SeesAll(who entropy.Principal) bool {
 	return who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin
 }

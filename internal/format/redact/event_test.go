@@ -106,8 +106,8 @@ func fieldsBelow(t reflect.Type, path string, depth int, f func(path, name strin
 	}
 }
 
-// proves S-2, A-1: no published event holds a secret, or a hash of one. The fields
-// are found by their names, so that one that is added later is found too.
+// proves S-2, A-1: no published event holds a secret, or a hash of one. The test recognizes secret fields by their
+// names, so it also covers fields that are added later.
 func TestNoSecretIsPublished(t *testing.T) {
 	for kind, types := range attrsOf {
 		for _, typ := range types {

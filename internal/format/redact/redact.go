@@ -61,8 +61,9 @@ func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMe
 	return encode(fields)
 }
 
-// mayHave reports whether a JSON text may have a member of this name. It does not search for the
-// opening quote, because a search stops at every occurrence of its first byte.
+// mayHave reports whether a JSON text may have a member of this name. It searches for the bare name and checks the
+// quotes afterward. Including the opening quote would be slower, because bytes.Index examines every occurrence of the
+// pattern's first byte, and JSON is full of quotes.
 func mayHave(text []byte, name string) bool {
 	for at := 0; ; {
 		i := bytes.Index(text[at:], []byte(name))

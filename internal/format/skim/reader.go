@@ -6,8 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Reader decodes many events, sharing equal tags and sources between them, so callers must not modify those. The zero
-// value is ready to use, and a nil Reader shares nothing. It is not safe for concurrent use.
+// Reader decodes many events. To save allocations, events with equal tags or sources share the same maps, so callers must not
+// modify those maps. The zero value is ready to use, and a nil Reader shares nothing. It is not safe for concurrent use.
 type Reader struct {
 	tags    map[string]map[string]string // by their JSON text
 	sources map[string]entropy.Source

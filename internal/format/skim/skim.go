@@ -15,9 +15,9 @@ import (
 // maxDepth is the deepest nesting that skim accepts.
 const maxDepth = 32
 
-// Object calls member with the name and JSON text of each member of an object. It returns false if member does, or if
-// text is not a valid object. It also declines names with escapes, uppercase letters or non-ASCII characters, which
-// encoding/json might match to a different name.
+// Object passes the name and JSON text of each member of an object to the callback. It returns false if the callback
+// does, or if text is not a valid object. It also declines names with escapes, uppercase letters or non-ASCII
+// characters, which encoding/json might match to a different name.
 func Object(text []byte, member func(name, value []byte) bool) bool {
 	i := space(text, 0)
 	if at(text, i) != '{' {
@@ -213,8 +213,8 @@ func digits(b []byte, from int) int {
 	return i
 }
 
-// AppendString appends s as encoding/json writes it. The root package has its own copy, because it
-// imports the standard library only.
+// AppendString appends s as encoding/json writes it. Package fastjson has its own copy, because it may import only the
+// standard library.
 func AppendString(b []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {

@@ -13,7 +13,7 @@ import (
 // ENTROPY_BATCH variable.
 func OutputLinks(dir string) [2]string { return [2]string{dir + "/output", dir + "/error"} }
 
-// noIndex is the value of %a outside an array.
+// noIndex replaces %a, the array index, in the file names of a job that is not part of an array.
 const noIndex = "4294967294"
 
 var replacement = lazyregexp.New(`%([0-9]*)([%AaJjNnstux])`)

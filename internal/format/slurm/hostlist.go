@@ -99,7 +99,8 @@ func CompressHosts(names []string) string {
 	return strings.Join(parts, ",")
 }
 
-// splitNumber splits off the number that a name ends with, if it is short enough to expand again.
+// splitNumber splits a name into a prefix and its trailing digits. It does not split off more than nine digits, because
+// [ExpandHosts] might be unable to parse such a number in a range.
 func splitNumber(name string) (prefix, digits string) {
 	prefix = strings.TrimRight(name, "0123456789")
 	if len(name)-len(prefix) > 9 {

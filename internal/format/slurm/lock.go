@@ -5,7 +5,8 @@ import "strings"
 // LockPrefix starts the name of the lock file that a job holds in a shared directory.
 const LockPrefix = ".entropy-lock-"
 
-// LabelLocks is the label of workers whose supervisor holds the directory locks described at [LockPrefix].
+// LabelLocks is the label of workers that lock a job's shared directory, so that two copies of the job cannot run there
+// at once; see [LockPrefix].
 const LabelLocks = "entropy.locks"
 
 // OutdatedWarning returns a warning that lists the features missing on the given workers, which do not have [LabelLocks].
@@ -14,8 +15,9 @@ func OutdatedWarning(workers string) string {
 		"and can run two copies of a job in one directory; upgrade it, and let its jobs finish"
 }
 
-// LockWait ends the message with which a worker refuses a job whose directory is locked; the lock's holder comes first.
-// The reason is sent as text because control planes of earlier releases would reject a new field.
+// LockWait is part of the message with which a worker refuses a job whose directory is locked. The message is a
+// description of the lock's holder, followed by LockWait. The reason is sent as text because control planes of earlier
+// releases would reject a new field.
 const LockWait = " still runs in the job's directory; wait for it to end, or reconnect that worker"
 
 // IsLockWait reports whether a refusal message ends with [LockWait].

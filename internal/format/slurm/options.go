@@ -20,8 +20,8 @@ type Option struct {
 	Alias    string // the option for which this name is another spelling, or ""
 }
 
-// newTable reads options written as NAME, NAME= (takes a value) or NAME? (may take one), each
-// with /X after it if it has a short form.
+// newTable builds a Table from space-separated option descriptions. NAME takes no value, NAME= requires one, and NAME?
+// takes an optional one. A suffix /X gives the option the short form -X.
 func newTable(lists ...string) Table {
 	t := Table{}
 	for word := range strings.FieldsSeq(strings.Join(lists, " ")) {

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// OldSuffix is added to the name of an output file that an earlier job of the same number has left.
+// OldSuffix is appended to the name of an existing output file, so that a new job with the same job number does not
+// overwrite it.
 const OldSuffix = ".old"
 
 // NamesOneJob reports whether a file name pattern gives each job, or each member of an array, its own file.

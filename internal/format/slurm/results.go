@@ -11,8 +11,8 @@ const Version = "slurm 22.05.8"
 // MPITypes is what srun prints for --mpi=list.
 const MPITypes = "MPI plugin types are...\n\tnone"
 
-// A job that runs in a copy of its directory gets the files of its dependencies in directories with
-// these prefixes, and its worker moves them into the copy.
+// These are the name prefixes of staging directories, for jobs that run in a copy of the submitter's directory. The output
+// files of such a job's dependencies arrive in the staging directories, and the worker then moves them into the copy.
 const (
 	jobResults   = ".slurm-job-"
 	arrayResults = ".slurm-array-"
@@ -26,8 +26,8 @@ func ResultDir(n int, array bool) string {
 	return jobResults + strconv.Itoa(n)
 }
 
-// ResultDepth returns how many leading elements of a path below dir are not part of the file's own
-// name, or 0 if dir is not from [ResultDir].
+// ResultDepth returns how many leading elements to strip from a path that starts with dir, to get the name under which
+// the dependency wrote the file. It returns 0 if dir is not a name from [ResultDir].
 func ResultDepth(dir string) int {
 	switch {
 	case strings.HasPrefix(dir, jobResults):

@@ -19,7 +19,7 @@ func ParseLimit(s string) (time.Duration, error) {
 	if !hasDays {
 		days, rest = "0", s
 	}
-	units := map[int][]int64{1: {60}, 2: {60, 1}, 3: {3600, 60, 1}}[strings.Count(rest, ":")+1] // seconds
+	units := map[int][]int64{1: {60}, 2: {60, 1}, 3: {3600, 60, 1}}[strings.Count(rest, ":")+1] // seconds per unit of each colon-separated part
 	if hasDays {
 		units = []int64{3600, 60, 1}
 	}
@@ -45,8 +45,8 @@ var (
 )
 
 // ParseTime parses a time in the formats of --begin and --starttime, in now's time zone: now+1hour, tomorrow, noon,
-// 16:00, 2027-01-20 or 2027-01-20T12:34:00. A time without a date, or a date without a year, means its next occurrence
-// or, if past is set, its occurrence today or this year.
+// 16:00, 2027-01-20 or 2027-01-20T12:34:00. A time without a date, or a date without a year, means its next occurrence.
+// If the argument "past" is true, it instead means today or this year, even if that moment has passed.
 func ParseTime(s string, now time.Time, past bool) (time.Time, error) {
 	text := strings.ToLower(strings.TrimSpace(s))
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())

@@ -41,8 +41,8 @@ type scanner struct {
 // Check validates JSON text of any structure.
 func Check(b []byte) error { return check(b, anyValue, false) }
 
-// Scan validates JSON text against the type of the destination pointer. If leaves is set, it also decodes times and
-// durations, to locate the one that encoding/json rejected.
+// Scan validates JSON text against the type of the destination pointer. If the last argument is true, it also decodes
+// times and durations. Use that after encoding/json has rejected such a value, to find out where the value is.
 func Scan(b []byte, into any, leaves bool) error {
 	return check(b, shapeOf(reflect.TypeOf(into).Elem()), leaves)
 }
@@ -306,7 +306,7 @@ func (s *scanner) key() ([]byte, *Fault) {
 	return []byte(plain), nil
 }
 
-// keys is the set of the keys of one object that were seen.
+// keys records the keys seen so far in one JSON object, to detect duplicates.
 type keys struct {
 	fields map[string]int
 	strict bool

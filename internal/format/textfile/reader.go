@@ -39,7 +39,8 @@ func (t *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// lineEndProbeBytes is the number of bytes without a line feed after which lines are assumed to end with carriage returns.
+// lineEndProbeBytes is how much input is examined to detect the line endings. If that many bytes contain a carriage
+// return but no line feed, lines are assumed to end with carriage returns.
 const lineEndProbeBytes = 4096
 
 // fill reads and converts the next chunk of input.

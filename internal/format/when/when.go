@@ -119,8 +119,8 @@ func (s *Style) number(text string, x float64) (time.Time, error) {
 	}
 }
 
-// exact converts x, counted in units of the given number of nanoseconds since 1970. It parses integers from text, to
-// avoid rounding.
+// exact returns the time x units after the Unix epoch, where the argument unit is a length in nanoseconds. The argument
+// text is x as it was written. An integer is parsed from that text again, to avoid floating-point rounding.
 func exact(text string, x, unit float64) (time.Time, error) {
 	if i, err := strconv.ParseInt(text, 10, 64); err == nil && unit <= 1e9 {
 		each := int64(unit)
@@ -170,7 +170,8 @@ var codes = map[byte]string{'Y': "2006", 'y': "06", 'm': "1", 'd': "2", 'e': "_2
 
 // layout converts a strftime format to a layout for package time.
 func layout(format string) (string, error) {
-	format = strings.NewReplacer("%S.%f", "%S", "%S,%f", "%S", "%S.%L", "%S", "%S.%3N", "%S").Replace(format) // Parse accepts fractions anyway
+	// Drop fractions of a second: package time parses them anyway.
+	format = strings.NewReplacer("%S.%f", "%S", "%S,%f", "%S", "%S.%L", "%S", "%S.%3N", "%S").Replace(format)
 	var b strings.Builder
 	for i := 0; i < len(format); i++ {
 		if format[i] != '%' {

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// Call calls do with r as the current run, and translates a [job.Verdict].
+// Call runs a handler function with a context in which [job.Current] returns r. If the handler's error carries retry
+// instructions (a [job.Verdict]), Call converts it to the equivalent error of package handler.
 func Call(ctx context.Context, do job.Func, r *job.Run) (any, error) {
 	result, err := do(r.With(ctx), r)
 	if v, ok := errors.AsType[*job.Verdict](err); ok {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	pollInterval  = 5 * time.Second // far below any idle timeout
+	pollInterval  = 5 * time.Second // much shorter than the idle time after which a host goes to sleep
 	retryInterval = time.Minute     // the delay before trying again after every lock command has failed
 )
 
@@ -42,8 +42,9 @@ func While(ctx context.Context, busy func() bool, log *slog.Logger) {
 	}
 }
 
-// lockCommands returns commands that inhibit sleep until their input ends, the strongest first. A desktop's idle timer
-// may respect only a sleep lock, which logind does not grant to every account.
+// lockCommands returns commands that inhibit sleep until their standard input is closed, in the order in which to try
+// them. On Linux the first takes logind's "sleep" lock as well as its "idle" lock, because some desktops ignore the
+// latter. The second takes only the "idle" lock, for accounts that may not take the other.
 func lockCommands() (commands [][]string) {
 	if runtime.GOOS == "darwin" {
 		return [][]string{{"caffeinate", "-i", "cat"}}

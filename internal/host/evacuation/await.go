@@ -1,5 +1,5 @@
-// Package evacuation supports the commands and the action that evacuate a worker. It waits for the worker's report,
-// and defines the files through which local commands communicate with the worker.
+// Package evacuation supports the commands and the action that evacuate a worker, that is, move all jobs off it. It
+// waits for the worker's report, and defines the files through which local commands communicate with the worker.
 package evacuation
 
 import (
@@ -16,7 +16,8 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// reportSlack is how long after the deadline the worker's last report may take.
 	reportSlack = 2 * time.Second
-	// ignoredAfter is the number of heartbeats after which a worker must have received an order.
+	// ignoredAfter is how many heartbeats a worker may send without reporting on a requested evacuation. After that, its
+	// release is assumed not to support evacuation.
 	ignoredAfter = 4
 )
 
@@ -69,7 +70,7 @@ func verdict(report *entropy.Evacuation) error {
 // Words formats a state for display.
 func Words(s entropy.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
 
-// Ordered returns the Poll for an evacuation requested through the control plane. The argument first is the reply to
+// Ordered returns the Poll for an evacuation requested through the control plane. The first argument is the reply to
 // that request, and lookUp returns the worker's current state.
 func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
 	seq, incarnation := first.HeartbeatSeq, first.Incarnation

@@ -14,7 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
-// Trigger is the origin of a local request. Each has its own file, so one trigger cannot cancel another's request.
+// Trigger is the origin of an evacuation request made on the worker's own machine: its owner, or a shutdown. Each
+// trigger has its own request file, so that one cannot cancel the other's request.
 type Trigger string
 
 // The local triggers.
@@ -23,7 +24,7 @@ const (
 	Shutdown Trigger = "shutdown"
 )
 
-// agentTimeout is how long a running agent may take to notice a request.
+// agentTimeout is how long a running worker may take to notice an evacuation request.
 const agentTimeout = 15 * time.Second
 
 // Request asks the worker on this machine to evacuate.
@@ -40,8 +41,8 @@ type Report struct {
 	Requests []string `json:"requests"` // IDs of the requests that the worker has read
 }
 
-// Dir is a worker's state directory. Access to it authorizes a request, and only the worker's account has that.
-// The files themselves are world-readable, so that a worker can read a request written by root.
+// Dir is a worker's state directory. Whoever can write there may request an evacuation, and only the worker's account
+// and root can. The files themselves are world-readable, so that a worker can read a request written by root.
 type Dir string
 
 func (d Dir) file(name string) string { return filepath.Join(string(d), "evacuate-"+name+".json") }

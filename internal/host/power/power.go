@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// DefaultDelay is how long a change of the supply must last before it counts.
+// DefaultDelay is how long a switch between mains and battery power must last before it starts or ends an evacuation.
 const DefaultDelay = 10 * time.Second
 
 // Time limits for an evacuation.

@@ -64,7 +64,7 @@ func (u UPS) Read(ctx context.Context) (Reading, error) {
 			r.Runtime = time.Duration(seconds * float64(time.Second))
 		}
 	}
-	lines.Scan() // the reply to LOGOUT; the server would log a connection that closes before it
+	lines.Scan() // wait for the reply to LOGOUT; the server would log an earlier disconnect
 	return r, err
 }
 

@@ -45,7 +45,9 @@ func (u Unit) Command() (Command, error) {
 		}
 		word = os.Expand(word, func(name string) string { return c.Env[name] })
 		flag, last := strings.HasPrefix(word, "-"), len(c.Args)-1
-		if inValue && !flag { // rejoin a split value: systemctl drops quotes, and servers take no positional arguments
+		// systemctl prints the command without quotes, so a flag value with spaces arrives as several words. Rejoin them.
+		// This is safe because Entropy's servers take no positional arguments.
+		if inValue && !flag {
 			c.Args[last] += " " + word
 			continue
 		}
@@ -62,7 +64,8 @@ func CommandOf(pid string) Command {
 	return Command{Args: strings.Split(string(line), "\x00"), Dir: cmp.Or(dir, "/")}
 }
 
-// Flag returns the last value of a flag, or else its value in the file of --config, or "".
+// Flag returns the last value given for a flag on the command line. If there is none, it returns the setting of that
+// name in the --config file, or "".
 func (c Command) Flag(name string) string {
 	value, _ := c.lookup(name)
 	return value

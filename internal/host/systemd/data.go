@@ -6,14 +6,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// MarkerVariable is the environment variable, set in the control plane's unit, that holds the path of a marker file
-// outside the data directory. The file exists once the service has served a cluster, which distinguishes missing data
-// from a first start.
+// MarkerVariable is an environment variable that the control plane's unit sets to the path of a marker file outside the
+// data directory. The file exists once the service has served a cluster. If it exists and the data directory is empty,
+// the data has gone missing, and this is not a first start.
 const MarkerVariable = "ENTROPY_CLUSTER_MARKER"
 
-// DataDir returns the data directory of whichever named service this host uses, or "" if it uses none. A disabled
-// service counts if its directory exists and no other is in use. DataDir fails rather than choose between two
-// directories.
+// DataDir returns the data directory of whichever named service is running or enabled on this host. If none is, it
+// falls back to a disabled service whose directory still exists, and then to "". It returns an error rather than choose
+// between two directories.
 func (m Manager) DataDir(names ...string) (string, error) {
 	var units []Unit
 	for _, name := range names {

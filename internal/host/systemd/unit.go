@@ -67,7 +67,7 @@ func (m Manager) Advice(program string, args ...string) string {
 // Run runs systemctl or journalctl, and returns its output.
 func (m Manager) Run(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
-	if m.User { // su and cron do not set the variable
+	if m.User { // --user needs XDG_RUNTIME_DIR, which su and cron do not set
 		cmd.Args = append(cmd.Args, "--user")
 		cmd.Env = append(cmd.Environ(), "XDG_RUNTIME_DIR="+cmp.Or(m.Env("XDG_RUNTIME_DIR"), "/run/user/"+strconv.Itoa(os.Geteuid())))
 	}
@@ -102,13 +102,13 @@ func (m Manager) Unit(name string) (Unit, error) {
 	return u, err
 }
 
-// AwaitedMounts returns the mount units that are still starting. The system's worker does not start until they have
-// finished starting.
+// AwaitedMounts returns the units of the file systems that systemd is still trying to mount. The system-wide worker
+// service waits for them before it starts. For a user's service manager it returns nil.
 func (m Manager) AwaitedMounts(ctx context.Context) (units []string) {
 	if m.User {
 		return nil
 	}
-	out, _ := m.Run(ctx, "systemctl", "list-jobs", "--no-legend", "*.mount") // without an answer, there is no advice to give
+	out, _ := m.Run(ctx, "systemctl", "list-jobs", "--no-legend", "*.mount") // if systemctl fails, out is empty and no mounts are reported
 	for line := range strings.Lines(out) {
 		if fields := strings.Fields(line); len(fields) > 2 && fields[2] == "start" {
 			units = append(units, fields[1])

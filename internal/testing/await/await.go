@@ -86,8 +86,9 @@ func UntilWithin(t testing.TB, limit time.Duration, what func() string, is func(
 	}
 }
 
-// Pause returns how long to pause after a failed check, given when the wait and that check began. A costly check, such
-// as one that starts a process, is repeated less often in a long wait, so that waiting tests do not starve the others.
+// Pause returns how long a polling loop should pause after a failed check. The arguments are the start times of the
+// loop and of that check. The pause grows with both the duration of the check and the time waited so far. Tests with
+// costly checks, such as starting a process, thus do not starve other tests.
 func Pause(began, checked time.Time) time.Duration {
 	return max(5*time.Millisecond, min(10*time.Since(checked), time.Since(began)/4, time.Second))
 }

@@ -103,7 +103,8 @@ var nodes = job.Define[node, node]("node", job.Actor(), job.With(func(s *job.Spe
 	s.Retry = job.Retry{MaxAttempts: 1000, MaxLosses: 1000, Backoff: job.Duration(time.Millisecond), BackoffCap: job.Duration(time.Millisecond)}
 }))
 
-// act carries out a step. Then it fails, saves, sleeps or just goes on, differently in each attempt.
+// act processes one item and performs its side effects. It then picks pseudo-randomly between failing, saving its
+// state, sleeping and continuing. The choice varies between attempts.
 func (n *node) act(ctx context.Context, item string) error {
 	r, e := job.Current(ctx), n.step(item)
 	calls, err := nodes.StartAll(ctx, r.Lab(), e.children)
@@ -198,7 +199,8 @@ func judgeActors(ctx context.Context) error {
 			}
 		}
 		slices.Sort(started)
-		// A failover can lose the record that an actor read its last messages. Ignore that note: the actor's state proves that it read them.
+		// A failover can lose the record that an actor read its last messages. Ignore the resulting note about unread
+		// messages, because the actor's state proves that it read them.
 		notes := slices.DeleteFunc(j.ActorNotes(), func(note string) bool { return strings.HasSuffix(note, " unread") })
 		if slices.Sort(children[j.ID]); err != nil || got != want || !slices.Equal(started, children[j.ID]) || len(notes) > 0 {
 			log.Printf("WRONG: %s is %s with %+v and the children %s, want %+v and %s; %q", j.ID, j.State, got, children[j.ID], want, started, notes)

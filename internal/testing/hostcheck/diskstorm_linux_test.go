@@ -22,8 +22,8 @@ import (
 
 var stormFaults = flag.String("storm-faults", "", "run the disk faults that match this expression, as in 'frozen/primary'")
 
-// diskFault injects a fault into the disk of a control plane or the witness. It returns a function that repairs the
-// fault as an operator would.
+// diskFault injects a fault into the disk of a control plane or of the witness, the worker that decides which control
+// plane may serve alone. It returns a function that repairs the fault as an operator would.
 type diskFault func(p *pairLab, victim string, random *rand.Rand) (repair func())
 
 var diskFaults = map[string]diskFault{
@@ -100,7 +100,8 @@ var diskFaults = map[string]diskFault{
 
 var partner = map[string]string{"a": "b", "b": "a"}
 
-// noticed waits until the victim's partner runs alone or, if the victim is the witness, until the status reports it.
+// noticed waits until the cluster has detected the victim's fault. If the victim is a control plane, the other one must
+// be serving alone. If it is the witness w1, the failover status must blame the witness.
 func (p *pairLab) noticed(victim string) {
 	p.Helper()
 	if victim == "w1" {
@@ -110,7 +111,7 @@ func (p *pairLab) noticed(victim string) {
 	}
 }
 
-// stopTheWorld kills the planes and the witness, so that none sees another die.
+// stopTheWorld kills both control planes and the witness. It suspends them all first, so that none reacts to another's death.
 func (p *pairLab) stopTheWorld() {
 	for _, name := range poweredHosts {
 		p.signal(name, syscall.SIGSTOP)
@@ -145,8 +146,9 @@ func (p *pairLab) flip(victim string, random *rand.Rand) {
 	}
 }
 
-// scrubbed waits long enough for the control planes to scrub a small directory, measuring time in probes of the
-// witness. There is no other signal to wait for, because harmless damage is not reported.
+// scrubbed waits long enough for the control planes' background check for corruption to cover a small directory.
+// Harmless damage is not reported, so there is no event to wait for. Instead it waits for eight updates of the
+// witness's file, which changes as the control planes probe the witness.
 func (p *pairLab) scrubbed() {
 	for range 8 {
 		before := p.Read("w1/witness.json")

@@ -65,8 +65,8 @@ func primaryKilled(t *testing.T) {
 	p.paired()
 }
 
-// When the control planes are partitioned or the primary is frozen, one of them keeps serving, and a job with a key
-// never runs twice at once.
+// When the control planes are partitioned or the primary is frozen, one of them keeps serving, and a job with a
+// concurrency key never runs twice at once.
 func linksCut(t *testing.T) {
 	p := newPairLab(t, true, "")
 	p.up("w2")
@@ -141,7 +141,8 @@ func powerCuts(t *testing.T) {
 	p.has("alone")
 }
 
-// The pair serves without its witness. Failover works again once the witness returns with an empty disk or is replaced.
+// The control planes keep serving without their witness, the worker that decides which of them may serve alone.
+// Failover works again once the witness returns with an empty disk or is replaced.
 func witnessFails(t *testing.T) {
 	p := newPairLab(t, true, "")
 	_, standby := p.paired()
@@ -167,7 +168,7 @@ func witnessFails(t *testing.T) {
 	p.has("without", "granted")
 }
 
-// A plane with an empty disk, an older snapshot or a full disk never replaces the newer copy.
+// A control plane with an empty disk, an older snapshot or a full disk never overwrites the other one's newer data.
 func disksFail(t *testing.T) {
 	p := newPairLab(t, true, "")
 	primary, standby := p.paired()
@@ -202,7 +203,8 @@ func disksFail(t *testing.T) {
 	p.has("old", "new", "alone", "large")
 }
 
-// Without a witness, failover is manual. A promotion that may lose acknowledged data fences the other control plane.
+// Without a witness, failover is manual. After a forced promotion, which may lose acknowledged data, the other control
+// plane refuses to serve.
 func noWitness(t *testing.T) {
 	p := newPairLab(t, false, "")
 	p.note("first")

@@ -27,7 +27,8 @@ var addresses = map[string]string{"a": "10.77.0.1", "b": "10.77.0.2", "w": "10.7
 
 const pairFlags = " --listen :7600 --log-level info"
 
-// newPairLab forms a pair, with the worker w1 as its witness if witness is true.
+// newPairLab starts a control plane with a synchronous standby, and the worker w1. If witness is true, w1 decides which
+// control plane may serve alone when the two lose contact.
 func newPairLab(t *testing.T, witness bool, flags string) *pairLab {
 	p := wiredPairLab(t, witness, flags)
 	p.form()

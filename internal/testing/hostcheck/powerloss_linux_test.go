@@ -64,13 +64,14 @@ func (p *pairLab) remount(name string) {
 	p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.Dir, name, diskOptions)
 }
 
-// records returns the failover state that the control planes and the witness have stored. It includes only the
-// witness's last grant, because the rest of that file changes with the workload.
+// records returns the failover state that the control planes and the witness have stored. From the witness's file it takes
+// only the latest permission for a control plane to serve alone, because the rest of that file changes with the workload.
 func (p *pairLab) records() string {
 	return p.Read("a/pair.json") + p.Read("b/pair.json") + fmt.Sprint(p.granted())
 }
 
-// granted returns the number of the last pairing that ended with the witness w1 allowing a control plane to run alone.
+// granted returns the highest pairing number (see pairLab.pairing) for which the witness w1 has allowed one control
+// plane to continue without the other.
 func (p *pairLab) granted() (pairing int) {
 	var r struct {
 		Grants map[string]struct{ Pairing int }
@@ -82,15 +83,17 @@ func (p *pairLab) granted() (pairing int) {
 	return pairing
 }
 
-// pairing returns the number of the last pairing that a plane has recorded.
+// pairing returns the latest pairing number that a control plane has stored. The number rises each time the two control
+// planes become primary and standby again.
 func (p *pairLab) pairing(host string) int {
 	var r struct{ Pairing int }
 	json.Unmarshal([]byte(p.Read(host+"/pair.json")), &r)
 	return r.Pairing
 }
 
-// outputSurvives cuts the power when only the worker knows that two jobs have succeeded. Their
-// output is in log files: one is too long for the spool, and the other job has run for too long.
+// outputSurvives checks that job output survives a power cut at a time when only the worker knows that two jobs have
+// succeeded. Only brief jobs with little output have it stored with their result. One of these jobs prints too much for
+// that and the other runs too long, so their output is in separate log files.
 func (p *pairLab) outputSurvives() {
 	lengths := []int{3, 5000}
 	for _, n := range lengths {
@@ -113,9 +116,9 @@ func (p *pairLab) outputSurvives() {
 	}
 }
 
-// All hosts lose power, and with it their unflushed data, under load. This happens while the control planes are paired,
-// and after each state change recorded during a failover and the re-pairing that follows. Nothing acknowledged is lost,
-// and one control plane serves.
+// All hosts repeatedly lose power, and with it their unflushed data, under load. Some power cuts come during normal
+// operation. The others each follow one step of a failover, or of the failed control plane's return as standby. Nothing
+// acknowledged is lost, and one control plane serves.
 func unflushedDataLost(t *testing.T) {
 	p := wiredPairLab(t, true, "")
 	p.addDisks()

@@ -10,15 +10,16 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
-// shippedLab has a user and the workers n1 and n2 on three hosts. The user's directory is in the
-// first host's own /tmp.
+// shippedLab has a user and the workers n1 and n2 on three hosts. The user's directory is in the first host's private
+// /tmp. The workers cannot see it, so jobs run in a copy that is shipped to them.
 type shippedLab struct {
 	*testbed.Bed
 	head  *testbed.Host
 	hosts map[string]*testbed.Host
 }
 
-// newShippedLab starts the lab. Under root's account, jobs get temporary accounts and overlays.
+// newShippedLab starts the lab under the given account. If that is root, jobs run under temporary accounts and on
+// overlay file systems.
 func newShippedLab(t *testing.T, account int) *shippedLab {
 	t.Helper()
 	l := &shippedLab{Bed: testbed.New(t), hosts: map[string]*testbed.Host{}}

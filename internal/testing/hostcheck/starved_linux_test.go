@@ -42,7 +42,7 @@ func (l *lab) fill(name string) (undo func()) {
 	}
 }
 
-// exhaust sets a soft limit of running processes to 1.
+// exhaust lowers the given processes' soft limit on a resource, such as "nofile", to 1.
 func (l *lab) exhaust(resource string, pids ...int) (undo func()) {
 	var restore string
 	for _, pid := range pids {
@@ -80,7 +80,7 @@ func TestShortages(t *testing.T) {
 	for i, c := range []struct {
 		name   string
 		starve func() (undo func())
-		signal string // shows that the shortage has blocked the finishing job; "" if the job finishes anyway
+		signal string // log text that shows that the shortage keeps the job from finishing; "" if it finishes anyway
 		starts bool   // another job is submitted meanwhile
 	}{
 		{"control-descriptors", func() func() { return l.exhaust("nofile", control) }, notUploaded, false},

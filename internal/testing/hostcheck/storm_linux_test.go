@@ -39,8 +39,8 @@ var stormWork = []stormPiece{
 	shortJobs,
 }
 
-// shortJobs is an array large enough for workers to receive its members through grants. Each member must run, never
-// twice under one attempt number, and have its complete output.
+// shortJobs is an array large enough that workers are allowed to start its members without acknowledging them first (see
+// entropy.Grant). Each member must run, must never run twice under one attempt number, and must have its complete output.
 var shortJobs = stormPiece{
 	`entropy submit --id ID --array 10-39 --max-losses 100 -- sh -c 'echo {} $ENTROPY_ATTEMPT >>$0; echo out-{}-end' $PWD/ID.runs`,
 	`entropy wait ID && ! sort ID.runs | uniq -d | grep . && test "$(cut -c1-2 ID.runs | sort -u)" = "$(seq 10 39)" &&
@@ -75,7 +75,7 @@ func (p *pairLab) load(pieces []stormPiece) (finish func()) {
 			w := pieces[work[n%len(work)]]
 			if out, err := p.try("%s", named.Replace(w.submit)); err == nil {
 				checks, n = append(checks, named.Replace(w.check)), n+1
-			} else if stop.Load() { // the lab is healthy by now
+			} else if stop.Load() { // the faults have ended, so this failure is unexpected
 				t.Logf("%s: %s", named.Replace(w.submit), out)
 			}
 			if <-pace.C; t.Context().Err() != nil || stop.Load() && n >= len(work) {

@@ -32,7 +32,7 @@ const shm = "/dev/shm"
 // Run runs a package's tests with a guarded temporary directory, and returns their exit code. A TestMain whose tests
 // start processes should end with os.Exit(leftovers.Run(m)), after it has handled any helper-process modes.
 func Run(m *testing.M) int {
-	Main() // this process may be the guard that Run started in its parent
+	Main() // does not return if a parent test process started this one as its cleanup guard
 	hideEngines()
 	if os.Getenv(guardVariable) != "" { // a parent process has already started a guard
 		return m.Run()
@@ -47,9 +47,9 @@ func Run(m *testing.M) int {
 	return code
 }
 
-// NoEngines is the environment that keeps the tests' workers from the machine's container engines,
-// which a worker probes by default. A test that sets up an engine overrides these variables.
-// podman does not start without its configuration file.
+// NoEngines holds environment variables that hide the machine's container engines from the tests' workers, which would
+// otherwise probe them. Each points to a path that cannot exist. For podman that is its configuration file, without
+// which it does not start. A test that sets up an engine overrides these variables.
 var NoEngines = []string{"CONTAINERS_CONF=" + nowhere, "DOCKER_HOST=unix://" + nowhere, "CONTAINERD_ADDRESS=" + nowhere}
 
 const nowhere = os.DevNull + "/none"

@@ -25,8 +25,8 @@ type Reader struct {
 	before func() error
 }
 
-// NewReader returns a reader of a store. The hook before, if not nil, is called once at the start of each query. It
-// may block, and its error fails the query.
+// NewReader returns a reader of a store. The function argument, if not nil, is called once at the start of each query.
+// It may block, and its error fails the query.
 func NewReader(s *Store, before func() error) Reader {
 	r := Reader{Store: s, before: before}
 	r.Each = func(f func(*entropy.Job) error) error { return r.eachIf(anyJob, f) }
@@ -115,7 +115,7 @@ func (r Reader) Counts(context.Context) (map[entropy.State]int64, error) {
 	return countBy[entropy.State, int64](r, anyJob, func(j *entropy.Job) entropy.State { return j.State })
 }
 
-// Retried returns the number of jobs that take up a retry slot, by queue.
+// Retried returns, for each queue, the number of jobs that count against the limit on concurrent retries.
 func (r Reader) Retried(context.Context) (map[string]int, error) {
 	return countBy[string, int](r, (*entropy.Job).Retried, (*entropy.Job).QueueName)
 }

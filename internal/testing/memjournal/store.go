@@ -27,7 +27,7 @@ type Store struct {
 	mu       sync.Mutex
 	log      []entropy.Event    // seq is index + 1
 	heads    map[string]*head   // by entity ID
-	byKind   map[string][]*head // oldest first; readers keep these slices, so only append in place
+	byKind   map[string][]*head // oldest first; readers use these slices without the lock, so never overwrite an element
 	ops      map[operationKey]entropy.OperationRecord
 	claims   map[entropy.WorkerID]claim
 	liveness actors.Liveness
@@ -162,7 +162,7 @@ func (s *Store) appendEvent(h *head, e *entropy.Event) error {
 func (s *Store) rememberClaim(job entropy.JobID, a *entropy.JobAttrs) {
 	item := entropy.Held{JobID: job, AssignmentID: a.AssignmentID}
 	switch c := s.claims[a.WorkerID]; {
-	case a.ClaimSeq == 0: // a prefetched assignment belongs to no claim
+	case a.ClaimSeq == 0: // the job was assigned in advance, not in reply to a worker's claim
 	case a.Incarnation == c.incarnation && a.ClaimSeq == c.seq:
 		c.items = append(slices.Clone(c.items), item)
 		s.claims[a.WorkerID] = c

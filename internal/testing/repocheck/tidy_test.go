@@ -60,7 +60,7 @@ var strangers = []string{"actors", "cluster", "persistence"}
 // wiring lists the directories that may import any package of the module. No other directory may import them.
 var wiring = []string{"fabric", "cmd", "examples"}
 
-// aboveLayers lists the directories under internal/ that may import the layers in strangers.
+// aboveLayers lists the directories under internal/ that may import actors, cluster or persistence.
 var aboveLayers = []string{"internal/connect", "internal/failover", "internal/testing"}
 
 // The internal packages that the root and api import.
@@ -72,11 +72,10 @@ const (
 // apiPackages are the packages below api. Each imports only those before it.
 var apiPackages = []string{"core", "jobs", "actions", "auth", "schedules", "analysis", "service"}
 
-// impure is the one file below api that is not pure: it makes identifiers, which takes
-// a clock and a source of randomness.
+// impure is the only file under api/ that may use a clock and randomness. It needs both to generate identifiers.
 const impure = "api/core/id.go"
 
-// pureElsewhere are the pure files outside of api.
+// pureElsewhere matches the files outside api/ that must also be pure: they may use no clock, randomness or I/O.
 var pureElsewhere = regexp.MustCompile(`^actors/(scheduler/planner/\w+|fleet/view\w*|analyzer/([a-z]+/)*\w+|action/policy\w*)\.go$|^internal/analysis/(peers|brake|incident)/\w+\.go$`)
 
 // runs matches the exceptions to pureElsewhere: the impure files that drive the pure code in their package.
@@ -345,7 +344,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	}
 }
 
-// proves that functions are short, and that tests wait on signals.
+// proves that functions are short, and that tests do not sleep.
 func TestSizeAndHabits(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)
@@ -372,7 +371,7 @@ func TestSizeAndHabits(t *testing.T) {
 	y.done(t)
 }
 
-// proves S-1: in the control plane, only admission builds the command that creates a job
+// proves S-1: in the control plane, only package admission builds the Submit command, which creates a job
 func TestOnlyAdmissionCreatesJobs(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)

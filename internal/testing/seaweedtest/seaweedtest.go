@@ -34,8 +34,8 @@ type Server struct {
 	client       *minio.Client
 }
 
-// New prepares a server and points the AWS environment variables at it, so the test cannot be
-// parallel. Root is the path of the repository.
+// New prepares a server and points the AWS environment variables at it, so the test cannot be parallel. The argument
+// root is the path of the repository.
 func New(t *testing.T, root string) *Server {
 	t.Helper()
 	installed, err := filepath.Abs(filepath.Join(root, "bin/tools/seaweedfs/bin/weed"))

@@ -33,8 +33,9 @@ type Host struct {
 	filtered bool // Drop has added rules
 }
 
-// setUpHost runs in new namespaces, with the bed's directory as its working directory and $0. It
-// then keeps the namespaces until its standard input is closed, which needs no cleanup after a crash.
+// setUpHost is the script that prepares a host's new namespaces. The bed's directory is both its working directory and
+// $0. The script then keeps the namespaces alive until its standard input is closed. That also happens if the test
+// crashes, so no cleanup is needed.
 const setUpHost = `mount --make-rslave /
 for dir in /tmp /var/tmp /dev/shm; do mount -t tmpfs tmpfs $dir; done
 umask 022; mkdir -p "$0"; mount --no-canonicalize --rbind . "$0"
@@ -178,7 +179,7 @@ func (h *Host) killAll() {
 	for _, pid := range stopped {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
-	// The test may start new processes meanwhile.
+	// Wait only for the processes that were killed, because the test may already be starting new ones on this host.
 	await.Until(h.bed.TB, "the end of the processes on "+h.Name, func() bool { return !slices.ContainsFunc(stopped, inside) })
 }
 

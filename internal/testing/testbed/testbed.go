@@ -74,7 +74,8 @@ func (b *Bed) Install(name, file string) {
 	}
 }
 
-// Copy copies the files of a directory into Dir. A host may not see the checkout, which can be in /tmp.
+// Copy copies the files of a directory into Dir. Simulated hosts have their own /tmp, so they cannot read the originals
+// if the repository is checked out there.
 func (b *Bed) Copy(dir string) {
 	b.TB.Helper()
 	check(b.TB, os.CopyFS(b.Dir, os.DirFS(dir)))

@@ -7,11 +7,12 @@ import (
 	"testing"
 )
 
-// FreePort uses two ranges of portCount ports, both below those that the kernel assigns.
+// FreePort hands out the portCount ports that start at firstPort, and uses the next portCount ports as locks. Both
+// ranges are below the ports that the kernel assigns automatically.
 const firstPort, portCount = 20_000, 6_000
 
-// FreePort reserves a loopback port until the test ends, so that it stays free while nothing listens on it.
-// A socket in the second range is the lock that keeps other tests, in any process, from taking it.
+// FreePort reserves a loopback port until the test ends, so that it stays free while nothing listens on it. It holds a
+// UDP socket on port+portCount as a lock, which keeps other tests, in any process, from choosing the same port.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {

@@ -88,8 +88,8 @@ func SkipUnderRace(t testing.TB) {
 	}
 }
 
-// Count returns how many seeds, histories or items a slow test uses. It returns its first argument in both tiers, and
-// its second in make soak and under a plain go test.
+// Count chooses the size of a slow test, such as its number of seeds. It returns its first argument under "make test"
+// and "make test-integration", and its second under "make soak" or a plain "go test".
 func Count[N ~int | ~uint64](quick, full N) N {
 	if Tier() != "" {
 		return quick

@@ -42,8 +42,8 @@ func diff(before, after *tree) ([]string, error) {
 
 type namePair struct{ a, b types.Object }
 
-// pairNames looks up each exported name in the new version. The successor of an exported
-// type is whatever its name denotes there.
+// pairNames pairs each exported name of the old version with the same name in the new version. For a type, it also
+// records the new type in d.successors, following aliases.
 func (d *differ) pairNames(after *tree) (names []namePair, err error) {
 	paths, err := d.before.importable()
 	if err != nil {
@@ -92,7 +92,7 @@ func (d *differ) compareObjects(a, b types.Object) {
 	case kind(a) == "type" && !d.matchTypeParams(typeParams(a.Type()), typeParams(b.Type())):
 		d.report(name, "type parameters changed")
 	case kind(a) == "type" && typeParams(a.Type()).Len() > 0:
-		// A generic type and a generic alias of it differ only in having type arguments.
+		// A generic alias resolves to an instantiation of its target, so compare the types without their type arguments.
 		if !d.match(origin(a.Type()), origin(b.Type())) {
 			d.reportChange(name, a.Type(), b.Type())
 		}
@@ -200,8 +200,8 @@ func (d *differ) compareInterfaces(name string, a, b *types.Interface) {
 	}
 }
 
-// compareImplementations reports types that have lost the unexported methods of an
-// interface, as happens when the two move to different packages.
+// compareImplementations reports types that no longer implement an interface with unexported methods. That happens when
+// the type and the interface move to different packages.
 func (d *differ) compareImplementations() {
 	for _, iface := range d.paired {
 		oldIface, _ := iface.Underlying().(*types.Interface)

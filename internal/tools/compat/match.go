@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// match reports whether b is the type a, with each defined type of the module replaced by
-// its successor. It is [types.Identical] across two versions.
+// match is like [types.Identical], but compares type a of the old version with type b of the new one. A type that the
+// module defines matches its replacement in d.successors.
 func (d *differ) match(a, b types.Type) bool {
 	b = types.Unalias(b)
 	switch a := types.Unalias(a).(type) {
@@ -61,7 +61,8 @@ func (d *differ) matchNamed(a, b *types.Named) bool {
 	if pkg := a.Obj().Pkg(); pkg == nil || !d.before.owns(pkg.Path()) {
 		return a.Obj() == b.Obj() // both versions share their dependencies
 	}
-	// For a type that other modules cannot refer to by name, the successor is the first type found in its place.
+	// Unexported and internal types may be renamed freely, so they are not paired by name. Pair such a type with the first
+	// type that the new version uses in its place.
 	d.pair(a, b)
 	return types.Identical(d.successors[a], b)
 }

@@ -17,7 +17,7 @@ const (
 // messageStart matches the first line of a test's message or of a crash.
 var messageStart = regexp.MustCompile(`^(    \S+\.go:\d+: |panic: |fatal error: )`)
 
-// scriptFailure matches the line of a journey's log that says why it failed.
+// scriptFailure matches the line of an acceptance test's log (see package journeys) that says why it failed.
 var scriptFailure = regexp.MustCompile(`(?m)^ +FAIL: (?:.*/)?(\S+\.txtar:\d+: .*)`)
 
 // excerpt returns a failed test's own messages, shortened and indented. It omits the logs of

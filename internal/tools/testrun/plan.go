@@ -44,9 +44,10 @@ type batch struct {
 	env      []string // added to the environment
 }
 
-// plan returns the batches of a tier; testenv selects the tests and their sizes. With race,
-// the packages that are not sequential run under the race detector, and a sequential package
-// runs only if it has tests that the quick tier skips. See endToEnd for raceAll.
+// plan returns the go test commands to run. It chooses only packages; package testenv selects the tests in them and
+// their sizes. The argument race selects the integration tier. There, concurrent packages run under the race detector,
+// and a sequential package runs only if it has tests that "make test" skips. With raceAll, the packages in endToEnd use
+// the race detector too.
 func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 	all, err := list(ctx, "./...")
 	if err != nil {
@@ -65,7 +66,7 @@ func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
 	})
 	at, plainAt := 4, 2
-	if race { // the race detector makes even the waiting tests CPU-bound, so more at once would starve each other
+	if race { // run fewer packages at once: the race detector makes even mostly idle tests CPU-bound
 		at, plainAt = 3, 1
 		plain = slices.DeleteFunc(plain, func(p string) bool { return !contains(p, "*_test.go", tierCall) })
 	}
