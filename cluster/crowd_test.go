@@ -17,8 +17,9 @@ var (
 	crowdProfile = flag.String("crowd-profile", "lan", "their profile: lan, fast or wan")
 )
 
-// proves C-2: many members in one process all discover each other. The test prints the cost per node. Each member
-// starts with one seed and keeps trying to join it, because an attempt may fail on a busy machine.
+// proves C-2: many members in one process all discover each other. The test prints the gossip traffic per node. Each
+// member starts with the address of one other, and keeps trying to join it, because an attempt may fail on a busy
+// machine.
 func TestCrowd(t *testing.T) {
 	// This test is not parallel, because so many members would delay the gossip probes of other tests.
 	limit := time.Minute + time.Duration(*crowd)*time.Second

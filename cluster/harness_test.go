@@ -107,8 +107,8 @@ type node struct {
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
-// start opens a node named name; edit may change its configuration. Each test has its own
-// cluster ID, because a node tries to rejoin a closed port, which another test may have reused.
+// start opens a node with the given name. The function edit, if not nil, may change its configuration. Each test has
+// its own cluster ID, because nodes keep trying to rejoin a stopped node, whose port another test may have reused.
 func start(t *testing.T, n *fabricNet, name string, edit func(*Config)) *node {
 	t.Helper()
 	x := &node{name: name, notify: make(chan struct{}, 1)}

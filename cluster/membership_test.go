@@ -23,7 +23,7 @@ func TestConverge(t *testing.T) {
 			t.Errorf("member %+v", m)
 		}
 	}
-	// A late probe raises the health score, and the next ones lower it again.
+	// A health score of 0 is best. A late probe raises it, so wait until later probes have lowered it again.
 	until(t, 20*time.Second, func() bool { return all[0].Health() == 0 && !all[0].Alone() },
 		func() string { return fmt.Sprintf("health %d, alone %v", all[0].Health(), all[0].Alone()) })
 }

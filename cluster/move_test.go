@@ -63,7 +63,7 @@ func TestMove(t *testing.T) {
 func TestElsewhere(t *testing.T) {
 	t.Parallel()
 	x := start(t, nil, "x", func(c *Config) { c.Listen, c.Toward = "0.0.0.0:0", func() string { return "127.0.0.1" } })
-	x.Close() // the test moves it by hand
+	x.Close() // stop the node's own address checks, because the test changes its address directly
 	if got := x.newAddress(); got != "" {
 		t.Errorf("it would go to %s", got)
 	}

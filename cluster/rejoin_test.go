@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// proves C-2: in a small cluster, a node tries to rejoin every missing node. In a large one, the total number of
-// attempts stays about the same. Missing seeds are always tried, and live members never are.
+// proves C-2: in a small cluster, each node tries to rejoin every missing node. In a large one, the nodes together make
+// only about maxClusterRejoins attempts per round. Missing seeds (the configured addresses to join) are always tried,
+// and live members never are.
 func TestChooseWhomToJoin(t *testing.T) {
 	names := func(prefix string, n int) (all []string) {
 		for i := range n {
@@ -35,8 +36,8 @@ func TestChooseWhomToJoin(t *testing.T) {
 	}
 }
 
-// proves C-1, C-2: a missing seed with several addresses is tried at all of them. It is no longer tried once it is a
-// member at any one.
+// proves C-1, C-2: a seed (a node that others are configured to join) may have several addresses. While it is missing,
+// all of them are tried. Once it is a member at one address, none is tried.
 func TestSeedOnSeveralNetworks(t *testing.T) {
 	n := newNet()
 	there := start(t, n, "there", func(*Config) {})

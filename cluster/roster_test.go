@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// proves C-2, L-4: events refer to node names, regardless of the order in which a node's processes join and leave.
-// Absent nodes are limited in number and eventually forgotten.
+// proves C-2, L-4: the roster reports state changes per node name, not per process, in whatever order a node's old and
+// new processes come and go. It remembers a limited number of absent nodes, and eventually forgets them.
 func TestRoster(t *testing.T) {
 	r, now := newRoster(), time.Now()
 	see := func(instance, id, name string, gone, leaving bool) string {

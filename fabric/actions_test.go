@@ -116,7 +116,8 @@ func token(t *testing.T, c *fabric.Control, spec entropy.TokenSpec) entropy.Crea
 	return made
 }
 
-// mission is the example request from the project's mission statement, verbatim.
+// mission is an example action request that asks for a job to be restarted. It is copied verbatim from the project's
+// mission statement.
 const mission = `{
 "ts": "2025-08-10T16:42:00Z",
 "event_type": "action.requested",
@@ -217,7 +218,7 @@ func TestMissionEnvelope(t *testing.T) {
 	}
 }
 
-// runWorker runs a worker of a control plane in this process.
+// runWorker runs a worker for the control plane c, in this process, until the test ends.
 func runWorker(t *testing.T, c *fabric.Control) {
 	t.Helper()
 	runNamedWorker(t, c, "w")
@@ -309,7 +310,8 @@ func TestUsersOfTheBus(t *testing.T) {
 	}
 }
 
-// proves E-1, H-5: events that a source publishes reach the ledger, unless they pose as the fabric's own events.
+// proves E-1, H-5: events that an external system publishes on the bus reach the ledger, unless they claim to come from
+// Entropy itself.
 func TestEventsFromTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
@@ -326,8 +328,8 @@ func TestEventsFromTheBus(t *testing.T) {
 }
 
 // proves H-4, H-6, A-4: the control plane and its bus are stopped while actions are running, and the bus's storage is
-// wiped. Afterward, executors deliver their pending results, unaccepted orders are reissued, every action has one
-// outcome, and every journaled event is republished.
+// wiped. After the restart, the executor delivers its pending results, and actions that it had not yet accepted are
+// sent to it again. Every action has one outcome, and every journaled event is republished.
 func TestWipedBusLosesNoAction(t *testing.T) {
 	t.Parallel()
 	const n = 120

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// userOf adds a user, and returns the token and a client that has it.
+// userOf adds a user to a tenant. It returns the user's token and a client that authenticates with that token.
 func (l *lab) userOf(name, tenant string) (entropy.CreatedToken, *entropy.Client) {
 	l.t.Helper()
 	made, err := l.client().CreateToken(l.t.Context(), entropy.TokenSpec{Role: entropy.RolePerson, Name: name, Level: entropy.RoleUser, Tenant: tenant})
@@ -25,7 +25,8 @@ func (l *lab) userOf(name, tenant string) (entropy.CreatedToken, *entropy.Client
 	return made, c
 }
 
-// A job of another tenant does not become the caller's because its ID looks like an array member's.
+// A job may depend on a member of an array that is submitted in the same call. Members have IDs of the form
+// ARRAY.INDEX. A caller must not be able to use this to depend on another tenant's job whose ID has that form.
 func TestDependencyWithADottedID(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, time.Minute)

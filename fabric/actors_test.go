@@ -19,7 +19,8 @@ import (
 	"github.com/entropy-fabric/entropy/job"
 )
 
-// actor starts an actor that only waits, and returns it with its token and a client that has it.
+// actor uses the given client to start an actor job that only sleeps. It returns the job's ID, the token that the job
+// was given, and a client that authenticates with that token.
 func (l *lab) actor(by *entropy.Client, tenant string) (entropy.JobID, string, *entropy.Client) {
 	l.t.Helper()
 	file := filepath.Join(l.t.TempDir(), "token")
@@ -73,7 +74,8 @@ func documentedRoutes(t *testing.T) (routes []string) {
 	return routes
 }
 
-// openToJobs lists the routes without a job ID in their path that do not always refuse a job token.
+// openToJobs lists routes that a job's own token may call, at least with some arguments. It omits the routes that have
+// a job ID in their path.
 var openToJobs = []string{"POST /v1/jobs", "GET /v1/jobs", "POST /v1/wait", "POST /v1/bulk", "GET /v1/events", "HEAD /v1/blobs/{sha256}",
 	"PUT /v1/blobs/{sha256}", "PUT /v1/uploads/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates", "POST /v1/directories/probe",
 	"GET /v1/session", "GET /v1/workers", "GET /v1/policy", "GET /v1/tenants"}
@@ -175,7 +177,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 	child, stranger := l.submit(asRoot, quick), l.submit(c, quick)
 	l.untilState(c, child, entropy.Succeeded)
 	l.untilState(c, stranger, entropy.Succeeded)
-	for range 80 { // a prune always keeps the journal's newest batches
+	for range 80 { // add newer commits, because a prune always keeps the journal's newest ones
 		l.submit(c, entropy.JobSpec{Command: []string{"true"}, Require: map[string]string{"no": "such"}})
 	}
 	policy, err := c.Policy(t.Context())

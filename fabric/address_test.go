@@ -2,8 +2,9 @@ package fabric
 
 import "testing"
 
-// A worker in the control plane's process gives the control plane's advertised host as its address for multi-node jobs.
-// On loopback it has no address, because all members are then on the same host.
+// A worker reports an address at which the other members of a multi-node job can reach it. A worker in the control
+// plane's process uses the host that the control plane advertises. If the control plane listens on loopback, the
+// address is empty, because all members are then on the same host.
 func TestAddressBesideControl(t *testing.T) {
 	t.Parallel()
 	for want, cfg := range map[string]ControlConfig{

@@ -26,13 +26,21 @@ var admissionRoles = []entropy.TokenSpec{
 	{Name: "operator", Level: entropy.RoleOperator}, {Name: "admin", Level: entropy.RoleAdmin},
 }
 
-// admissionWay is a way to create a job. The clone and sbatch commands need no entry, because they use the first two ways.
+// admissionWay is a way to create a job through the API. The clone and sbatch commands need no entry in admissionWays,
+// because they submit an ordinary job or array.
 type admissionWay struct {
 	name, route string
-	// traits: new (the caller sends the spec), code (the caller chooses the code), dry (it makes no
-	// job), action, child, firing, and definition (of a schedule).
+	// traits is a space-separated list of words that describe the call:
+	//   - new: the caller sends the job's spec.
+	//   - code: the caller chooses the code that the job runs.
+	//   - dry: the call is a dry run, and creates no job.
+	//   - action: the call requests an action, which creates the job.
+	//   - child: a running actor job makes the call with its own token.
+	//   - firing: the call fires an existing schedule.
+	//   - definition: the call creates or updates a schedule.
 	traits string
-	// from is what must exist first: the owner's job, array, waiting job or schedule, or the caller's actor.
+	// from names what the test must create before the call. "job", "array", "waiting" (a held job) and "schedule" are
+	// created by the user "owner". "actor" is a running actor job of the caller. "" means nothing.
 	from string
 	call func(c *admissionCase) (entropy.JobID, error)
 }
@@ -69,12 +77,12 @@ var admissionWays = []admissionWay{
 	{"restart_job", "POST /v1/actions", "action", "waiting", byAction("restart_job", false)},
 }
 
-// admissionGuard is a reason to refuse a job.
+// admissionGuard describes one check that can refuse a new job, with a spec that triggers the check.
 type admissionGuard struct {
 	name, fields string
 	spec         entropy.JobSpec
-	newOnly      bool                  // the owner cannot have such a job
-	arm          func(l *admissionLab) // runs once the owner's jobs exist
+	newOnly      bool                  // test only calls that send a new spec, because the owner could not have submitted this one
+	arm          func(l *admissionLab) // makes the check refuse the spec; runs after the owner's jobs were created
 	message      string
 	refuses      func(w *admissionWay, role string) bool
 }
@@ -88,7 +96,7 @@ func unlessDefined(w *admissionWay, _ string) bool { return !w.is("definition") 
 var admissionGuards = []admissionGuard{
 	{name: "tenant", fields: "Tenant", refuses: func(*admissionWay, string) bool { return false }},
 	{name: "secret", fields: "Secrets", spec: entropy.JobSpec{Secrets: map[string]string{"KEY": "key"}}, message: "secret",
-		refuses: func(w *admissionWay, role string) bool { // the actor does not have the secret
+		refuses: func(w *admissionWay, role string) bool { // a child is refused, because its parent does not use the secret
 			return w.is("code") && (role == "operator" || w.is("action") || w.is("child"))
 		}},
 	{name: "removed secret", spec: entropy.JobSpec{Secrets: map[string]string{"KEY": "key"}}, message: "secret",
@@ -117,7 +125,8 @@ var admissionGuards = []admissionGuard{
 		refuses: func(w *admissionWay, role string) bool { return w.is("firing") || w.is("code") && role != "admin" }},
 }
 
-// proves S-1, S-5: every way to make a job applies every guard to every role, and gives the job the right owner
+// proves S-1, S-5: every way to create a job applies every check in admissionGuards, whatever the caller's role. A job
+// that passes gets the right owner.
 func TestAdmission(t *testing.T) {
 	t.Parallel()
 	testenv.SkipUnderRace(t)
@@ -150,7 +159,7 @@ func TestAdmission(t *testing.T) {
 
 func (l *admissionLab) judge(c *admissionCase, guard *admissionGuard) {
 	w, s := c.way, l.control.Service()
-	if seen, err := l.as[c.role].Job(c.ctx, "original"); err == nil { // as clone does
+	if seen, err := l.as[c.role].Job(c.ctx, "original"); err == nil { // copy the spec as this caller sees it, like the clone command
 		c.spec = seen.Spec
 	}
 	c.client = cmp.Or(c.client, l.as[c.role])
@@ -201,7 +210,8 @@ func TestClaimedRetry(t *testing.T) {
 	}
 }
 
-// A dry run checks the total of all its jobs against the quotas, so restart_job does not cancel an array that it cannot resubmit.
+// A dry run checks the total of all its jobs against the quotas. The restart_job action relies on this, to avoid
+// canceling an array that it could not resubmit.
 func TestDryRunsAddUp(t *testing.T) {
 	t.Parallel()
 	l, ctx := newAdmissionLab(t), t.Context()
@@ -220,7 +230,7 @@ func TestDryRunsAddUp(t *testing.T) {
 	}
 }
 
-// otherFields are the fields of a spec that need no guard in admission, by reason.
+// otherFields lists the JobSpec fields that need no entry in admissionGuards. Each key gives the reason why.
 var otherFields = map[string]string{
 	"the worker's allowlist and the job's account decide": "Handler Image Cwd Batch Artifacts",
 	"the scheduler applies the tenant's limits":           "Queue Require Resources GPU GPUMemory AnyOf Nodes ConcurrencyKey",
@@ -230,7 +240,8 @@ var otherFields = map[string]string{
 	"it affects only the job and its tenant":              "Name Preemptible Retry RunTimeout AckTimeout QueueTimeout NotBefore NotAfter RestartStuck NotifyOn",
 }
 
-// otherRoutes lists the routes below /v1/ that change state but are not in admissionWays.
+// otherRoutes lists the routes below /v1/ that change state but need no entry in admissionWays. Each key gives the
+// reason why.
 var otherRoutes = map[string]string{
 	"Gate.MayPrioritize decides":           "jobs/{id}/prioritize",
 	"Submit admits its fixed test job":     "worker/check",
@@ -349,7 +360,7 @@ type admissionCase struct {
 	way    *admissionWay
 	role   string
 	client *entropy.Client
-	id     entropy.JobID // ID of the object that admissionWay.from requires
+	id     entropy.JobID // ID of the job, array or schedule that is created before the call; see admissionWay.from
 	spec   entropy.JobSpec
 }
 

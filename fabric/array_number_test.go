@@ -13,7 +13,7 @@ func TestSearchByArrayNumber(t *testing.T) {
 	l := newOverviewLab(t)
 	l.submit("ann", "other", "other", 1, false)
 	l.submit("ann", "plain", "plain", 0, false)
-	l.submit("ann", "grid", "grid", 2, false) // its number is higher than any index
+	l.submit("ann", "grid", "grid", 2, false) // submitted third, so that its job number differs from its members' indexes
 	grid, err := l.Service().Job(t.Context(), "grid")
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,8 @@ func TestSearchByArrayNumber(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	unmade := entropy.JobFilter{Search: fmt.Sprintf("%d item-{}", big.Number)} // only members not yet created have "{}"
+	// The members of a large array are created gradually. Only those not yet created still have "{}" in their command.
+	unmade := entropy.JobFilter{Search: fmt.Sprintf("%d item-{}", big.Number)}
 	if r, err := l.Service().Bulk(t.Context(), entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: unmade, DryRun: true}); err != nil || r.Matched == 0 {
 		t.Errorf("%q selects no unmade members: %v", unmade.Search, err)
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-// ready waits until the server has processed everything sent so far.
+// ready sends a PING and reads the given number of PONGs, which shows that the server has processed everything sent so
+// far. Pass 2 if the reply to the PING from dialPlain has not been read yet.
 func (p *plain) ready(pongs int) {
 	p.t.Helper()
 	p.send("PING\r\n")
@@ -132,7 +133,7 @@ func TestAskBeforeRun(t *testing.T) {
 	p.subscribe("_INBOX.answer")
 	const wish = `{"event_type":"action.requested","idempotency_key":"copy-1","attrs":{"command":"copy"}}`
 	p.send("PUB actions.ask _INBOX.answer %d\r\n%s\r\n", len(wish), wish)
-	p.ready(2) // without a subscriber, the server has sent "no responders" by now
+	p.ready(2) // if the control plane had not subscribed yet, the server would have sent "no responders" by now
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() {

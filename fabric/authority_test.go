@@ -30,7 +30,7 @@ func certificate(t testing.TB, server, token string) func(*tls.CertificateReques
 		}}).Get
 }
 
-// provenAdmin is adminOf with a certificate.
+// provenAdmin returns an admin's client that also presents a TLS client certificate.
 func provenAdmin(t testing.TB, c *fabric.Control) *entropy.Client {
 	token := secret(t, c, fabric.AdminTokenFile)
 	return dialTo(t, c.URL(), entropy.ClientConfig{Token: token, Certificate: certificate(t, c.URL(), token)})
@@ -160,7 +160,8 @@ func TestRotationsUnderLoad(t *testing.T) {
 	}
 }
 
-// proves S-3: if the CA of an open connection's client certificate is retired, the client reconnects and no call fails.
+// proves S-3: a client has a connection open when the CA that issued its certificate is retired. The client reconnects,
+// and no call fails.
 func TestConnectionOutlivesAuthority(t *testing.T) {
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{MTLS: true, Bus: fabric.BusConfig{Off: true}})

@@ -77,7 +77,8 @@ func (m *model) lose(pattern string) (paths []string) {
 	return paths
 }
 
-// wantMissing makes a backup that replaces all older ones, and checks what it and the status report.
+// wantMissing makes a backup that replaces all older ones. It checks that the backup reports exactly the given files as
+// missing from the data directory, and that the status has an alarm if there are any.
 func (m *model) wantMissing(repair bool, want ...string) backup.Result {
 	m.t.Helper()
 	r, err := fabric.BackupWith(m.t.Context(), fabric.BackupRequest{Dir: m.dir, Place: m.place, Keep: 1, Repair: repair})
@@ -91,8 +92,9 @@ func (m *model) wantMissing(repair bool, want ...string) backup.Result {
 	return r
 }
 
-// proves P-4: if an artifact, log or checkpoint is lost, backup rotation keeps its last copy, an alarm is raised, and
-// the file can be restored. A replaced checkpoint and a packed log do not count as lost.
+// proves P-4: if an artifact, log or checkpoint disappears from the data directory, an alarm is raised. The file's last
+// copy survives the removal of old backups, and can be restored. A checkpoint that was replaced by a newer one does not
+// count as lost, nor does a log that was moved into the database of small logs.
 func TestBackupKeepsMissingFiles(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 1, t.TempDir(), t.TempDir())
@@ -157,7 +159,8 @@ func TestPrunedFilesAreNotLost(t *testing.T) {
 	}
 }
 
-// proves P-4 (upgrades): the backup before an upgrade also finds missing files.
+// proves P-4 (upgrades): a backup also detects missing files in a data directory that still has an earlier release's
+// format.
 func TestMissingFilesOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{"9d1e97c", "ledger-6"} {

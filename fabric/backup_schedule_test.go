@@ -53,7 +53,8 @@ func (s *testSchedule) runFor(d time.Duration) {
 	s.run(s.t.Context())
 }
 
-// want checks the number of backups, and that there is an alarm with the text, or none.
+// want checks the number of backups, and that some alarm contains the given text. If the text is empty, there must be
+// no alarm.
 func (s *testSchedule) want(backups int, alarm string) {
 	s.t.Helper()
 	all, _ := backup.List(s.t.Context(), s.conf.To)
@@ -65,8 +66,8 @@ func (s *testSchedule) want(backups int, alarm string) {
 	}
 }
 
-// proves P-4: the schedule keeps its interval when BackupFile cannot be written and the clock jumps, and restarts do
-// not rotate backups away.
+// proves P-4: the schedule keeps its interval even if it cannot record the last backup in BackupFile and the clock
+// jumps. Without that record each restart makes another backup, which must not cause older ones to be deleted.
 func TestScheduleWithoutNote(t *testing.T) {
 	t.Parallel()
 	s := newTestSchedule(t)
@@ -105,7 +106,8 @@ func TestScheduleWithUnmountedDisk(t *testing.T) {
 	s.want(1, "")
 }
 
-// proves P-4: the scheduled scrub reports a damaged backup and replaces it at once.
+// proves P-4: the scheduled scrub (an integrity check of the stored backups) reports a damaged backup, and a new backup
+// is made at once.
 func TestScheduledScrub(t *testing.T) {
 	t.Parallel()
 	s := newTestSchedule(t)
@@ -122,7 +124,8 @@ func TestScheduledScrub(t *testing.T) {
 	}
 }
 
-// proves P-4: a scrub counts a backup as good only if it was verified earlier and still exists.
+// proves P-4: a scrub (an integrity check of the stored backups) reports a backup as verified only if that backup was
+// verified earlier and still exists.
 func TestScrubVerifiesNoBackup(t *testing.T) {
 	t.Parallel()
 	s := newTestSchedule(t)
@@ -148,14 +151,15 @@ func TestScrubVerifiesNoBackup(t *testing.T) {
 	want("deleted", s.record(), false)
 }
 
-// proves P-4: scheduled attempts that fail during a long --init do not undo it.
+// proves P-4: "entropy backup --init" accepts a new backup location. Scheduled backups fail while it is still running,
+// and the records of those failures must not overwrite the record of its success.
 func TestInitOutlastsTheSchedule(t *testing.T) {
 	t.Parallel()
 	s := newTestSchedule(t)
 	if err := errors.Join(s.backUp(t.Context(), 0), os.RemoveAll(s.conf.To)); err != nil {
 		t.Fatal(err)
 	}
-	var late *backupRecord // an attempt that ends after the --init
+	var late *backupRecord // the record of a failed scheduled backup, which is saved only after --init has finished
 	meanwhile := sync.OnceFunc(func() {
 		for range 2 {
 			if s.backUp(t.Context(), 0) == nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// proves P-4, H-8: a running control plane is backed up, loses its disk, and is restored elsewhere. Its worker follows
-// it and keeps its running jobs. All jobs and output in the backup are restored, event readers are told that the
-// history has changed, and the old control plane stops when it comes back.
+// proves P-4, H-8: a running control plane is backed up, loses its disk, and is restored into a new directory. The
+// worker reconnects and keeps its running jobs. All jobs and output in the backup are restored, and event readers are
+// told that the history has changed. The old control plane stops when it comes back.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 15*time.Second)

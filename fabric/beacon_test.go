@@ -15,7 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
-// texts collects every string in a JSON value, and what it decodes to.
+// texts adds every string in a JSON value to the set out. For a string that is valid hex or base64, it also adds the
+// decoded bytes.
 func texts(v any, out map[string]bool) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -109,7 +110,7 @@ func TestEventsHoldNoBeaconKey(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, identity.SealKeyFile)); err != nil {
 		t.Fatal(err)
 	}
-	c = open() // it starts without the seal key, and derives the first token's discovery key from the token file
+	c = open() // the stored discovery keys can no longer be decrypted, but that of the first token is derived from its file
 	key, err = identity.BeaconKey(first)
 	if err != nil || !bytes.Equal(c.discoveryKeys()(discovery.IDOf(key)), key) || !strings.HasPrefix(first, "ent1.") {
 		t.Errorf("the first token's key is not known: %v", err)

@@ -32,10 +32,11 @@ import (
 
 const (
 	hiddenMarker  = "canary-of-variables" // in --env values and secrets; visible only to their author and admins
-	privateMarker = "canary-of-tenant"    // in arguments, payloads, output and files; visible only to the tenant and the staff
+	privateMarker = "canary-of-tenant"    // in arguments, payloads, output and files; hidden from users of other tenants
 )
 
-// canaryLab is a control plane in which alice and the operator oscar have planted the markers.
+// canaryLab is a control plane for finding leaks. The user alice and the operator oscar have created jobs and actions
+// that contain the marker strings above, and the tests check who can see those strings.
 type canaryLab struct {
 	t      *testing.T
 	c      *fabric.Control
@@ -94,7 +95,8 @@ func (l *canaryLab) must(who, method, path, body string) string {
 	return text
 }
 
-// finish waits for a job or an action, and returns its ID.
+// finish waits until a job or an action has ended, and returns its ID. The kind is "jobs" or "actions", and answer is
+// the JSON response that holds the ID.
 func (l *canaryLab) finish(kind, answer string) string {
 	l.t.Helper()
 	var made struct{ ID, State string }
@@ -109,7 +111,7 @@ func (l *canaryLab) finish(kind, answer string) string {
 
 const canarySpec = `{"tenant":"vision","command":["sh","-c","echo ` + privateMarker + ` | tee out >&2; cat out"],"artifacts":["out"],"env":{"KEY":"` + hiddenMarker + `"}`
 
-// plantJobs makes jobs by submit, array, retry, clone and schedule.
+// plantJobs creates jobs that contain the marker strings: a plain job, an array, retries, a clone and scheduled jobs.
 func (l *canaryLab) plantJobs() {
 	l.must("alice", "PUT", "/v1/secrets/key", fmt.Sprintf(`{"value":%q}`, base64.StdEncoding.EncodeToString([]byte(hiddenMarker))))
 	spec := canarySpec + `,"secrets":{"SECRET":"key"}}`
@@ -141,7 +143,8 @@ func (l *canaryLab) plantJobs() {
 	}
 }
 
-// plantActions makes jobs by actions: direct, nested, scheduled, waiting, failed and malformed.
+// plantActions requests actions whose arguments contain the marker strings. It covers direct, nested, scheduled, failed
+// and malformed requests, and one that waits for approval.
 func (l *canaryLab) plantActions() {
 	submit := `"command":"submit_job","args":{"spec":` + canarySpec + `}}`
 	envelope := func(id, attrs string) string {
@@ -172,7 +175,8 @@ func (l *canaryLab) plantActions() {
 	}
 }
 
-// collectIDs waits until the bus and the ledger have every event, and notes the entities.
+// collectIDs waits until the bus and the ledger have every event. It then sets l.ids to the IDs of the entities in
+// those events, except tokens and workers.
 func (l *canaryLab) collectIDs() {
 	untilPublished(l.t, l.c)
 	events := journaled(l.t, l.c)
@@ -202,7 +206,8 @@ func reveals(text, marker string) bool {
 
 var pathParameter = regexp.MustCompile(`\{[^}]+\}`)
 
-// paths fills a route's first parameter with every ID, and the others with likely values.
+// paths returns the request paths to try for a route. It fills the route's first parameter with each ID in l.ids, and
+// the other parameters with plausible values.
 func (l *canaryLab) paths(route string) (all []string) {
 	first := pathParameter.FindString(route)
 	if first == "" {
@@ -262,9 +267,9 @@ func (l *canaryLab) search(who string, routes [][2]string, markers ...string) (f
 	return found
 }
 
-// proves S-2: no route, bus subject, trace or notification shows a tenant's variables and secrets to
-// anybody but their author and admins, nor its work to another tenant. The routes come from the
-// OpenAPI document, so a new one is covered.
+// proves S-2: no route, bus subject, trace or notification shows environment variables or secrets to anybody but their
+// author and admins. None shows a tenant's arguments, output or files to another tenant. The routes come from the
+// OpenAPI document, so new ones are covered automatically.
 func TestCanary(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	var mu sync.Mutex

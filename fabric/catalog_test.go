@@ -55,7 +55,7 @@ func TestOneActionForMany(t *testing.T) {
 		return err == nil && a.Progress != nil && a.Progress.Output == "hello ada\n"
 	})
 	restarted := make(chan bool)
-	go func() { stop(); close(restarted) }() // waits for the programs that run
+	go func() { stop(); close(restarted) }() // stop waits for the running greet commands, which end once the file below exists
 	if err := os.WriteFile(gate+"/open", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,8 @@ func TestOneActionForMany(t *testing.T) {
 	}
 }
 
-// No number of waiting for_each actions can starve their child actions of slots in the same executor.
+// A for_each action waits for its child actions, which run in the same executor. However many for_each actions are
+// waiting, the executor must have slots left for their children.
 func TestGatheringLeavesRoom(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{Local: &local.Config{Commands: map[string]local.Command{"nothing": {Argv: []string{"/bin/true"}}}}}})
@@ -137,7 +138,7 @@ func TestCommandsAreDescribed(t *testing.T) {
 		`{"command":"restart_printer","args":{"printer":7}}`:                "printer",
 		`{"command":"restart_printer"}`:                                     "missing",
 		`{"command":"restart_job","args":{"host":"h1"}}`:                    "", // goes to ops-1, which has no schema for it
-		`{"command":"cancel_job","args":{"job":"j1"}}`:                      "", // the job is unknown to this control plane
+		`{"command":"cancel_job","args":{"job":"j1"}}`:                      "", // not checked, because it names no job of this control plane
 		`{"command":"submit_job","args":{"spek":{}}}`:                       "spek",
 		`{"command":"any","on_failure":{"command":"restart_printer"}}`:      "missing",
 	} {

@@ -43,7 +43,8 @@ func untilDone(t *testing.T, c *fabric.Control, id, executor string) entropy.Act
 	return a
 }
 
-// untilWaits waits until an action has been issued and its Waits method returns the given text.
+// untilWaits waits until an action is queued for an executor, and its explanation of whom it waits for equals the given
+// text.
 func untilWaits(t *testing.T, c *fabric.Control, id, whom string) {
 	t.Helper()
 	await.Until(t, "the action "+id+" waits "+whom, func() bool {
@@ -72,9 +73,10 @@ func runExecutor(t *testing.T, url, name, password string) (stop func()) {
 	return stop
 }
 
-// proves A-3: a subscriber whose token lists a built-in command gets that command's orders until the claim is
-// withdrawn, even while it is offline and across a restart of the control plane. Without a claim, the control plane
-// executes the orders about its own jobs.
+// proves A-3: an external executor takes over ("claims") a built-in command if its token lists that command. Actions
+// with that command then go to it, even while it is offline and after the control plane restarts, until the policy says
+// otherwise or the token is revoked. Without a claim, the control plane runs the command itself, but only for jobs that
+// it knows.
 func TestClaims(t *testing.T) {
 	t.Parallel()
 	cfg := fabric.ControlConfig{DataDir: t.TempDir()}
@@ -141,7 +143,7 @@ func TestBuiltinCommands(t *testing.T) {
 		t.Errorf("the result is %s", a.Result)
 	}
 	wish(t, c, "left-out", "retry_step", "abc123")
-	untilWaits(t, c, "left-out", "") // the order waits for any subscriber
+	untilWaits(t, c, "left-out", "") // retry_step is not in Builtin, so the action waits for any external executor
 	if _, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: t.TempDir(), Listen: "127.0.0.1:0", Builtin: []string{"restart"}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("an unknown command: %v", err)
 	}

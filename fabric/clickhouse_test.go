@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
 )
 
-// scrape returns the line of a metric.
+// scrape returns the first line of /metrics that has the given prefix, or "" if there is none.
 func scrape(t *testing.T, c *fabric.Control, begins string) string {
 	t.Helper()
 	req, err := http.NewRequest("GET", c.URL()+"/metrics", nil)

@@ -54,7 +54,8 @@ func TestCloudEventsFromTheBus(t *testing.T) {
 	}, func() string { return "the events do not arrive" })
 }
 
-// proves A-2: two sources may use one id. Each gets its own action, and a repeat finds it.
+// proves A-2: requests from two sources may have the same id. Each source gets its own action, and repeating a request
+// returns that source's action.
 func TestSameIDFromTwoSources(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})

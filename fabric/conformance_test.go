@@ -35,7 +35,8 @@ func openControl(t *testing.T) *fabric.Control {
 	return c
 }
 
-// The actors pass the conformance suite for both services with the real journal and store.
+// The in-process implementations of Service and WorkerService pass the conformance suite, with the real journal and
+// store.
 func TestConformanceInProcess(t *testing.T) {
 	if testenv.Race && testenv.Tier() == testenv.TierIntegration {
 		t.Skip(testenv.ReasonQuick) // TestConformanceOverHTTP runs the same calls under the race detector

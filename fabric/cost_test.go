@@ -14,8 +14,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// The budget of one no-op job, independent of machine load: the exact number of events, and the maximum number of
-// allocations in the control plane, worker, bus, ledger and analyzer together. Lower the limit after an optimization.
+// These constants limit the cost of one no-op job, in units that do not depend on machine load. The number of events
+// must match exactly. The number of allocations is a maximum for the control plane, worker, bus, ledger and analyzer
+// together; lower it after an optimization.
 const (
 	eventsOfAJob = 4
 	allocsOfAJob = 550 // the race detector adds about 100
@@ -76,7 +77,8 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 			return err == nil && s.Row >= s.LastRow && status().Jobs[entropy.Succeeded] == done
 		})
 		runtime.ReadMemStats(&b)
-		returned := returnedGrants(t, c, before.Seq) // more on a slow machine; each costs two events and at most one job's allocations
+		// Jobs given back unstarted (more on a slow machine) each add two events and at most one job's allocations.
+		returned := returnedGrants(t, c, before.Seq)
 		t.Logf("%.0f of %d grants came back", returned, n)
 		return (float64(status().Seq-before.Seq) - 2*returned) / float64(n), float64(b.Mallocs-a.Mallocs) / (float64(n) + returned)
 	}
@@ -88,7 +90,8 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 	}
 }
 
-// returnedGrants counts the grants that workers returned after the given sequence number.
+// returnedGrants counts how often a worker gave back an assigned job without starting it, in the events after the given
+// sequence number.
 func returnedGrants(t *testing.T, c *fabric.Control, after uint64) (n float64) {
 	t.Helper()
 	for f := (entropy.EventFilter{}); ; {

@@ -63,7 +63,8 @@ func TestKillControl(t *testing.T) {
 		clients.Go(func() { l.load(ctx, record, &submitted) })
 	}
 	inFlight, round := 0, 0
-	// A commit may end before the signal arrives; extra rounds make up for such kills.
+	// Three fifths of the planned kills must interrupt a commit. A commit may end before the signal arrives, so run
+	// extra rounds if needed.
 	for ; round < *kills || inFlight < *kills*3/5 && round < 3**kills; round++ {
 		l.awaitProgress(&submitted)
 		if *kills*3/5-inFlight >= *kills-round || round%5 != 4 {

@@ -125,8 +125,8 @@ func TestGivenUpByTheBus(t *testing.T) {
 	}, func() string { return "the inbox does not take the event of a source" })
 }
 
-// proves O-4: the status reports the state of the bus and the outbox, including the address, the time and the lag, and
-// raises alarms for problems.
+// proves O-4: the status reports the bus's address, since when it has been connected, and how many events wait to be
+// published. It has an alarm if the bus is unreachable.
 func TestStatusOfTheBus(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
@@ -165,8 +165,8 @@ func TestStatusOfTheBus(t *testing.T) {
 	}
 }
 
-// proves A-4 (bad input): a flood of malformed messages beyond the limit on dead letters does not block valid ones. The
-// excess is published on actions.dlq, with the original bytes.
+// proves A-4 (bad input): valid messages are still processed after malformed ones have reached the limit on stored dead
+// letters. Further malformed messages are published on actions.dlq, with their original bytes.
 func TestRubbishWithoutEnd(t *testing.T) {
 	testenv.Integration(t) // this test is slow
 	t.Parallel()
@@ -212,7 +212,7 @@ func newHand(t *testing.T, c *fabric.Control, name, command string) *hand {
 	return h
 }
 
-// order pulls one order for a command.
+// order fetches the next order (the message that tells an executor to run an action) for a command.
 func (h *hand) order(command string) entropy.ActionOrder {
 	h.t.Helper()
 	inbox := "_INBOX_" + h.name + ".pull"
@@ -227,7 +227,8 @@ func (h *hand) order(command string) entropy.ActionOrder {
 	return e.Attrs
 }
 
-// says sends a report, and returns the verdict or the server's error.
+// says publishes a report of type "action."+typ about the order o, under the executor name in the parameter "as". It
+// returns the control plane's verdict on the report, with its message or the NATS server's error.
 func (h *hand) says(o entropy.ActionOrder, subject, as, typ string) (verdict, message string) {
 	h.t.Helper()
 	h.n++
@@ -246,9 +247,11 @@ func (h *hand) says(o entropy.ActionOrder, subject, as, typ string) (verdict, me
 	return v.Verdict, v.Message + refused
 }
 
-// proves A-1, H-6, S-1: knowing an action's IDs is not enough to end it. Reports are refused, and not recorded, from an
-// executor of another command (before or after acceptance), from one that uses another's name, and from a second
-// executor of the same command once the first has accepted.
+// proves A-1, H-6, S-1: knowing an action's IDs is not enough to end it. A report is refused, and not recorded, if its
+// sender:
+//   - is an executor of another command, whether or not the action has been accepted yet;
+//   - uses another executor's name;
+//   - serves the right command, but another executor has already accepted the action.
 func TestForgedReports(t *testing.T) {
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})

@@ -82,8 +82,8 @@ func (l *lab) newest() entropy.Position {
 
 // proves C-4, C-2, H-1: three hosts have network faults for minutes, at the same time: one is disconnected, one can
 // send but not receive, and one has a flapping link. Unreachable workers are declared lost, and all rejoin by
-// themselves afterward. Every job succeeds, either with its spooled result or, if it was reassigned before that result
-// was delivered, in a second attempt.
+// themselves afterward. Every job succeeds. Either its worker delivers the result that it saved during the outage, or
+// the job was reassigned before that and succeeds in a second attempt.
 func TestLongCuts(t *testing.T) {
 	if *cutFor == 0 {
 		t.Skip("cuts of minutes are for make soak; TestSeveralHosts has those of seconds")

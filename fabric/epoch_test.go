@@ -14,9 +14,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// proves H-8: a control plane that learns of a higher epoch acknowledges nothing
-// more, stops, and does not start again; its history is kept. A caller without a
-// credential cannot stop it.
+// proves H-8: if a client reports a higher epoch than the control plane's own, another control plane has taken over.
+// The old one then acknowledges nothing more, stops, and refuses to start again, but keeps its data. A caller without a
+// credential cannot stop it in this way.
 func TestSupersededControlPlaneStops(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -54,7 +54,8 @@ func FillDeadLetters(c *Control) error {
 	return <-failed
 }
 
-// NoteClaims runs the periodic check for subscribers on an external server now.
+// NoteClaims immediately runs the periodic check that hands a built-in command over to external executors if one of
+// them is polling the command's queue.
 func NoteClaims(ctx context.Context, c *Control) error { return c.orders.RecordClaims(ctx) }
 
 // PruneLedger runs the hourly prune of the ledger now.
@@ -74,7 +75,7 @@ func LeapOf(c *Control, d time.Duration) string {
 // WorkerService returns the workers' API for in-process use.
 func WorkerService(c *Control) entropy.WorkerService { return c.system }
 
-// Held returns why removal by age is suspended, or "" if it is not.
+// Held returns why the clock is not trusted, or "" if it is. While it is not trusted, nothing is pruned by age.
 func Held(c *Control) string { return c.retention.ClockDoubt() }
 
 // ReserveFile is the name of the file that reserves disk space in a data directory.
@@ -83,7 +84,7 @@ const ReserveFile = retention.ReserveFile
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
-// EmptyTrashAt removes deleted content as of the given time.
+// EmptyTrashAt removes from the disk the files that users have deleted, as if it were the given time.
 func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
 	return c.retention.EmptyTrash(ctx, now)
 }

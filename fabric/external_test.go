@@ -20,7 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// outside is a fabric whose bus is an external NATS cluster.
+// outside is a test fixture with a control plane whose bus is an external NATS cluster.
 type outside struct {
 	t       *testing.T
 	cluster *bustest.Cluster
@@ -77,7 +77,7 @@ func (o *outside) well() {
 		func() string { return fmt.Sprintf("the bus is not well: %v", o.c.Bus().Health(o.t.Context())) })
 }
 
-// asks requests one "work" action for each number in [from, upto], through the plain client.
+// asks publishes a request for one "work" action for each number in [from, upto], as the producer o.karma.
 func (o *outside) asks(from, upto int) {
 	o.t.Helper()
 	for i := from; i <= upto; i++ {
@@ -99,8 +99,8 @@ func (o *outside) begun(n int) {
 	}
 }
 
-// ended waits until n actions have succeeded, and checks that each has one outcome,
-// and none was begun twice under one attempt.
+// ended waits until n actions have succeeded. It checks that each has one outcome, and that the handler never ran twice
+// for the same attempt.
 func (o *outside) ended(n int) {
 	o.t.Helper()
 	outcomes := map[string][]string{}

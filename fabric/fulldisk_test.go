@@ -15,7 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 )
 
-// smallDisk mounts a tmpfs, and returns it with a function that leaves only some bytes of it free.
+// smallDisk mounts a tmpfs. It returns the directory, and a function that fills the file system until only the given
+// number of bytes is free.
 func smallDisk(t *testing.T) (dir string, fill func(leave int64)) {
 	testenv.Root(t, "mount a file system")
 	dir = t.TempDir()
@@ -71,7 +72,8 @@ func TestPruneOnAFullDisk(t *testing.T) {
 	})
 }
 
-// A prune with nothing to remove gets no reserved disk space, so it must be able to open the stored job output on a full disk.
+// On a full disk, a prune may use reserved space, but only if it has something to remove. Otherwise it must still be
+// able to open the database of job output, with no free space.
 func TestOutputsOpenBeforeTheDiskFills(t *testing.T) {
 	t.Parallel()
 	disk, fill := smallDisk(t)

@@ -21,7 +21,7 @@ var (
 	profile = flag.String("profile", "fast", "gossip profile of TestKillIsWitnessed: fast, lan or wan")
 )
 
-// member reports whether the control plane's gossip has a worker in a state.
+// member reports whether the control plane sees the named worker as a gossip member in state s.
 func (l *lab) member(name string, s entropy.MemberState) bool {
 	all, err := l.client().Members(context.Background())
 	return err == nil && slices.ContainsFunc(all.Members, func(m entropy.Member) bool { return m.Name == name && m.State == s })
@@ -40,8 +40,8 @@ func (l *lab) workerState(name string) entropy.WorkerState {
 	return ""
 }
 
-// proves C-1: a worker with no free slots, which therefore sends no claims, rejoins gossip after the control plane
-// restarts with a different gossip port.
+// proves C-1: a worker rejoins gossip after the control plane restarts with a different gossip port. This holds even if
+// the worker has no free slots, and therefore never asks for work.
 func TestFullWorkerFollowsGossip(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
@@ -73,7 +73,7 @@ func (d *detections) add(x detection) {
 	d.all = append(d.all, x)
 }
 
-// times formats the minimum, the median and the maximum of one of the two times.
+// times formats the minimum, median and maximum of the duration that the given function selects from each detection.
 func (d *detections) times(of func(detection) time.Duration) string {
 	var sorted []time.Duration
 	for _, x := range d.all {
@@ -113,8 +113,8 @@ func TestKillIsWitnessed(t *testing.T) {
 		found.times(func(d detection) time.Duration { return d.lost }), found.times(func(d detection) time.Duration { return d.moved }))
 }
 
-// witness kills a new worker that runs a job, and waits until it is LOST and its
-// job runs at the spare one.
+// witness starts a worker, runs a job on it, and kills the worker. It measures how long it takes until the worker is
+// LOST, and until the job runs on the spare worker.
 func (l *lab) witness(spare *labWorker, i int) detection {
 	l.t.Helper()
 	early := l.ttl - time.Second

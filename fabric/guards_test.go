@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-// proves S-5 attack 28: a journal of another cluster in the data directory is refused, with
-// the names of both, and nothing is changed
+// proves S-5 attack 28: a control plane refuses to start if its data directory holds another cluster's journal. The
+// error names both clusters, and nothing is changed.
 func TestForeignJournal(t *testing.T) {
 	t.Parallel()
 	home, away := t.TempDir(), t.TempDir()

@@ -35,8 +35,8 @@ func awaitAnalyzer(t testing.TB, c *fabric.Control, ok func(*entropy.EntropyStat
 	})
 }
 
-// With a year of history that only ClickHouse holds, a monthly job's first bad run is an alarm,
-// and mutes are still in force. When ClickHouse goes down, the status says so.
+// The embedded ledger is deleted, so that only ClickHouse holds a year of history. The analyzer still raises an alarm
+// for the first slow run of a monthly job, and muted alarms stay muted. When ClickHouse goes down, the status says so.
 func TestHistoryInClickHouseAlone(t *testing.T) {
 	t.Parallel()
 	server := chdbtest.Start(t)
@@ -76,7 +76,7 @@ func TestHistoryInClickHouseAlone(t *testing.T) {
 	})
 
 	server.Kill()
-	run(13, time.Minute) // so that the mirror need not wait for its next check
+	run(13, time.Minute) // copying this event to ClickHouse fails, which reveals the outage before the next periodic check
 	awaitAnalyzer(t, c, func(st *entropy.EntropyStatus) bool { return st.HistoryProblem != "" })
 	status, err := dialTo(t, c.URL(), entropy.ClientConfig{Token: secret(t, c, fabric.AdminTokenFile)}).Status(t.Context())
 	if err != nil || !strings.Contains(strings.Join(status.Alarms, "\n"), "the analyzer continues") {

@@ -7,8 +7,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// At startup the scheduler is rebuilt from these jobs. If their retry policy were missing, a job that allows only one
-// attempt could be used to test a quarantined worker.
+// At startup the scheduler is rebuilt from the jobs that EachQueued returns, so they must include the retry policy. The
+// scheduler tests whether a quarantined worker has recovered by giving it a job, and must not risk a job that allows
+// only one attempt.
 func TestAQueuedJobKeepsItsNameAndWhetherItAllowsARetry(t *testing.T) {
 	t.Parallel()
 	l := newOverviewLab(t)

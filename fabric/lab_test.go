@@ -107,8 +107,8 @@ func testLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// commitMark returns a hook that notes in a shared page whether a commit is in
-// flight, where it can be read after the process was killed.
+// commitMark returns a hook that records whether a journal commit is in flight, in the first byte of a memory-mapped
+// file. The test can read that byte even after it has killed the process.
 func commitMark(path string) func(bool) {
 	if path == "" {
 		return nil
@@ -203,8 +203,8 @@ func (w *labWorker) startAgent() {
 
 func (w *labWorker) dir() string { return w.l.path("worker-" + w.name) }
 
-// pids returns the processes of the worker's machine other than its agent: those
-// whose command line or environment names its directory.
+// pids returns the PIDs of the worker's supervisor, its jobs, or both, for the argument "supervisor", "jobs" or "all".
+// It recognizes them by the worker's directory in their command line or environment. The agent is never included.
 func (w *labWorker) pids(what string) []int {
 	var pids []int
 	entries, _ := os.ReadDir("/proc")

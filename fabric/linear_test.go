@@ -26,8 +26,8 @@ type touch struct {
 	do  string
 }
 
-// holds models whether a job is held. A call whose response was lost has no end time: it may take effect at any later
-// time, or never.
+// holds is the linearizability checker's model of whether a job is on hold. A call whose response was lost has no end
+// time: it may take effect at any later time, or never.
 var holds = porcupine.Model{
 	Partition: func(history []porcupine.Operation) (parts [][]porcupine.Operation) {
 		jobs := map[entropy.JobID][]porcupine.Operation{}

@@ -95,9 +95,9 @@ func (h *hosts) mdnsSocket(host string) net.PacketConn {
 	return conn
 }
 
-// proves C-1: generic mDNS browsers see the control plane and its address changes, but no secret, and nothing with
-// --no-discovery. A worker whose own discovery broadcasts are blocked queries the advertised address, where the control
-// plane must still authenticate itself.
+// proves C-1: generic mDNS browsers see the control plane and follow its address changes. They see no secret, and with
+// --no-discovery they see nothing. If a worker's own discovery broadcasts are blocked, it queries the address that mDNS
+// advertises. The control plane must still authenticate itself there.
 func TestBrowsersSeeTheControlPlane(t *testing.T) {
 	t.Parallel()
 	h := newHosts(t)

@@ -59,7 +59,7 @@ func (m *model) backUp() {
 	m.checkBackups()
 }
 
-// stored returns the complete files in a folder of the location.
+// stored lists the files in a folder of the backup location, except those that are only partly written.
 func (m *model) stored(folder string) []string {
 	if m.s3 != nil {
 		return m.s3.List("entropy/" + folder + "/")
@@ -98,7 +98,8 @@ func (m *model) flipByte() {
 	m.checkBackups()
 }
 
-// checkBackups restores every listed backup that reported success and that the scrub finds intact.
+// checkBackups restores each remaining backup that reported success, and compares its jobs with the model. It skips
+// backups that backup.Scrub finds damaged, provided that the test caused the damage.
 func (m *model) checkBackups() {
 	if len(m.backups) == 0 {
 		return

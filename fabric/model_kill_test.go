@@ -15,12 +15,13 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
-// victim is a backup or a prune in a process that kills itself, so that no cleanup runs.
+// victim describes a backup or a prune to run in a child process. The process kills itself partway, so that no cleanup
+// runs.
 type victim struct {
 	Dir   string
 	Place string        // the backup's location; "" for a prune
 	Age   time.Duration // the simulated age of the jobs in a prune
-	After int64         // die after the backup has read this many pieces, or the prune has checked its context this often
+	After int64         // die after this many progress reports of the backup, or this many checks of the prune's context
 	Delay time.Duration // extra time before a backup is killed, so that it reaches its later stages
 }
 
@@ -82,14 +83,14 @@ func (m *model) killPrune(age time.Duration) {
 	m.check(m.control, m.jobs)
 }
 
-// killBackup kills a backup in progress, which leaves a lock and partial files behind. If the backup was already
-// listed, it must restore like any other, and the next backup must succeed.
+// killBackup kills a backup in progress, which leaves a lock and partial files behind. If the backup got far enough to
+// appear in backup.List, it must restore like any other. In either case the next backup must succeed.
 func (m *model) killBackup() {
 	v := victim{Dir: m.dir, Place: m.place, After: 1 + m.rand.Int64N(4), Delay: oneOf(m, 0, time.Duration(m.rand.IntN(200))*time.Millisecond)}
 
 	earlier := strings.Join(m.stored("list"), " ")
 	m.kill(v)
-	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // a backup always reads two pieces: the ledger and the journal
+	if v.Delay == 0 && v.After <= 2 && len(m.stored("lock")) == 0 { // a backup reports progress at least twice: for the ledger and the journal
 		m.t.Fatal("the killed backup left no lock")
 	}
 	listed, err := backup.List(m.t.Context(), m.place)

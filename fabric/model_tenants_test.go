@@ -69,7 +69,7 @@ func (m *tenantModel) work(user, name string) {
 	spec := entropy.JobSpec{Name: marker(tenant), Command: []string{"echo", marker(tenant)}, Env: map[string]string{"KEY": marker(tenant)}, Artifacts: []string{"*"}}
 	if m.has[tenant+" jobs/"+name] {
 		j, err := c.Retry(ctx, entropy.JobID(name), entropy.Operation{})
-		if entropy.ErrorCode(err) != entropy.CodeConflict { // an earlier retry of the array has succeeded
+		if entropy.ErrorCode(err) != entropy.CodeConflict { // a conflict means that an earlier retry of the array has succeeded
 			m.must(err)
 			m.finish(j.ID, false)
 		}

@@ -32,9 +32,9 @@ var (
 
 const oneDay = 24 * time.Hour
 
-// proves P-4 (retention): whatever is submitted, pinned, pruned, killed, restarted and
-// backed up, nothing protected is removed, no outcome changes, and every backup that reported
-// success restores whole unless the scrub reports it as damaged.
+// proves P-4 (retention): the test submits, pins, prunes, kills, restarts and backs up in random order. Nothing that
+// the retention policy protects may be removed, and no job's outcome may change. Every backup that reported success
+// must restore completely, unless backup.Scrub reports it as damaged.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	for seed := *modelSeed; seed < *modelSeed+*modelSeeds; seed++ {
@@ -68,8 +68,9 @@ func (m *model) walk(n int, steps ...func()) {
 	m.pruneEverything()
 }
 
-// proves P-4 (retention): a large array that was canceled before all its members were created keeps its outcome while
-// one member is pinned, and is pruned with its record once the pin is removed.
+// proves P-4 (retention): a large array is canceled before all its members were created. While one member is pinned,
+// nothing is pruned and all members count as canceled. Once the pin is removed, the members and the array itself are
+// pruned.
 func TestPruneLargeArray(t *testing.T) {
 	t.Parallel()
 	testenv.SkipUnderRace(t)
@@ -94,8 +95,8 @@ func TestPruneLargeArray(t *testing.T) {
 	}
 }
 
-// proves P-4 (retention): a kept job or array can be retried after its succeeded dependency was
-// pruned. A failed dependency stays, so that the retry of its dependent still does not run.
+// proves P-4 (retention): a job or array can be retried even if a dependency that succeeded has since been pruned. A
+// dependency that failed is not pruned while its dependent is kept, so a retry of the dependent still does not run.
 func TestRetryAfterPrune(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 1, t.TempDir(), "")
@@ -154,7 +155,7 @@ type model struct {
 	claims      uint64
 
 	jobs  modelJobs
-	fails map[entropy.JobID]int // overrides the index of the failing member; a plain job fails if it is below 2
+	fails map[entropy.JobID]int // replaces the random index of an array's failing member; for a plain job, 0 or 1 makes it fail
 	order []entropy.JobID       // oldest first
 	rules map[string]entropy.RetentionRule
 	pins  map[entropy.JobID]bool
@@ -403,7 +404,9 @@ func (m *model) expire(age time.Duration) {
 	}
 }
 
-// settle appends batches to the journal, because a prune always keeps the newest ones, and backdates all stored files.
+// settle makes the existing data eligible for pruning. It adds the given number of commits to the journal, because a
+// prune always keeps the newest ones. It then waits until the ledger has every event, and backdates the stored blobs,
+// because recently used ones are kept too.
 func (m *model) settle(batches int) {
 	for range batches {
 		m.changeRetention(func(*entropy.Retention) {})

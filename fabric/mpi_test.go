@@ -43,8 +43,8 @@ func TestMPILosesHost(t *testing.T) {
 	}
 }
 
-// shardsOfMembers runs members with different resource requirements. Each saves a checkpoint shard, and finds all
-// shards after a failure.
+// shardsOfMembers runs a multi-node job whose members have different resource requirements. Each member saves its own
+// part (shard) of a checkpoint and then fails. The next attempt must find the shards of all members.
 func shardsOfMembers(t *testing.T, h *hosts) {
 	spec := firstStarts(`cd $ENTROPY_CHECKPOINT_DIR
 		if [ -d restored ]; then exec cat restored/member-*/step-1; fi
@@ -95,8 +95,8 @@ func sumLosesHost(t *testing.T, h *hosts) {
 	}
 }
 
-// startOnMembers checks that a command on another member gets its input and that member's
-// variables, and that its exit code comes back.
+// startOnMembers uses $ENTROPY_RSH to run a command on the other members of a multi-node job. The command must get the
+// caller's standard input and the remote member's environment, and its exit code must reach the caller.
 func startOnMembers(t *testing.T, h *hosts) {
 	c := h.client()
 	id := h.submit(c, firstStarts(`for i in 1 2; do echo hello | $ENTROPY_RSH member-$i 'read x; echo $x $ENTROPY_RANK; exit 3' || echo $?; done`))
@@ -107,8 +107,8 @@ func startOnMembers(t *testing.T, h *hosts) {
 
 func sumWithMPICH(t *testing.T, h *hosts) {
 	c, program := h.client(), h.compileSum("mpicc.mpich")
-	// MPICH 4.0 can hang in MPI_Finalize over TCP (pmodels/mpich#6596). With equal boot IDs its
-	// ranks talk through shared memory. Its launcher still crosses the network.
+	// MPICH 4.0 can hang in MPI_Finalize over TCP (pmodels/mpich#6596). Give all hosts the same boot ID, so that the
+	// ranks talk through shared memory instead. MPICH's launcher still uses the network.
 	const bootID = "/proc/sys/kernel/random/boot_id"
 	h.bed.Sh("cat %s >boot_id", bootID)
 	for _, host := range h.all {

@@ -136,9 +136,10 @@ func (anybody) User(id string) (bus.Credential, bool) {
 	return bus.Credential{Name: id, Role: bus.RoleControl, PasswordHash: bus.HashPassword("open")}, true
 }
 
-// proves: on an external server, a minimal report with only an action_id, as in the mission statement, is
-// accepted or becomes a dead letter with the reason. The raw report is then removed from the stream. An executor
-// without a token claims the commands whose orders it pulls.
+// proves: on an external NATS server, an executor may send a minimal report that identifies the action only by
+// its action_id, as in the mission statement. The report is either accepted or becomes a dead letter with the reason,
+// and is then removed from the stream. An executor without an Entropy token takes over a built-in command by polling
+// that command's queue.
 func TestStrangersOnTheBus(t *testing.T) {
 	needNATS(t)
 	outside, err := bus.Start(t.Context(), bus.Config{Name: "outside", Dir: t.TempDir(), Listen: "127.0.0.1:0", Users: anybody{}, Logger: testLogger()})

@@ -37,7 +37,8 @@ func newHosts(t *testing.T, env ...string) *hosts {
 	return &hosts{&lab{t: t, dir: bed.Dir, listen: "0.0.0.0:7600", ttl: 8 * time.Second, env: env}, bed, map[string]*testbed.Host{}}
 }
 
-// host adds a host. Each plug is a switch and an address, as in "br0 10.77.0.1/24".
+// host adds a host. Each string in plugs adds a network interface, and gives the bridge to connect it to and its
+// address, as in "br0 10.77.0.1/24".
 func (h *hosts) host(name string, plugs ...string) {
 	h.t.Helper()
 	h.all[name] = h.bed.AddUnpluggedHost(name)
@@ -66,7 +67,8 @@ func (h *hosts) control() {
 		func() string { return "the control plane does not serve" })
 }
 
-// workerOn starts a worker that is given a token and no address.
+// workerOn starts a worker on a host. The worker gets a token but no server address, so it must discover the control
+// plane.
 func (h *hosts) workerOn(host string) *labWorker {
 	h.t.Helper()
 	w := &labWorker{l: h.lab, name: host, slots: 2}
@@ -136,7 +138,7 @@ func (h *hosts) await(within time.Duration, what string, ok func() bool) time.Du
 	return time.Since(at)
 }
 
-// run submits a job that only a worker of that name may take, and waits until it runs.
+// run drains the other workers so that only the named one takes jobs. It then submits a job and waits until it runs.
 func (h *hosts) run(name string, spec entropy.JobSpec) entropy.JobID {
 	h.t.Helper()
 	for _, other := range []string{"w1", "w2", "w3", "w4"} {
@@ -167,9 +169,9 @@ func (h *hosts) job(id entropy.JobID) *entropy.Job {
 	return j
 }
 
-// proves C-1, C-2, C-4, L-4, H-1: workers on separate hosts discover the control plane with only a token, one of them
-// on its second network. Disconnected workers are lost and recover as documented, and a control plane that restarts at
-// another address is found again.
+// proves C-1, C-2, C-4, L-4, H-1: workers on separate hosts discover the control plane with only a token. One of them
+// can reach it only through its second network interface. Disconnected workers are lost and recover as documented, and
+// a control plane that restarts at another address is found again.
 func TestSeveralHosts(t *testing.T) {
 	t.Parallel()
 	h := newHosts(t, "PROFILE=fast")
@@ -200,9 +202,9 @@ func TestSeveralHosts(t *testing.T) {
 		h.step("UDPBlocked", h.blocked) && h.step("ControlMoves", moves)
 }
 
-// proves C-1, C-4: a control plane on two isolated networks keeps a worker on each alive, by heartbeats and by gossip.
-// The workers can probe each other only through the control plane. A busy machine may delay those probes briefly, but
-// no worker may be lost.
+// proves C-1, C-4: a control plane is connected to two isolated networks, with one worker on each. Both workers stay
+// alive according to heartbeats and to gossip. They can probe each other only through the control plane. A busy machine
+// may delay those probes briefly, but no worker may be lost.
 func TestDualHomedControl(t *testing.T) {
 	t.Parallel()
 	h := newHosts(t, "PROFILE=fast")

@@ -20,10 +20,10 @@ func TestAQuietJobIsReportedOnceAcrossARestart(t *testing.T) {
 	t.Parallel()
 	l := newNoticeLab(t, true)
 	runWorkerWith(t, fabric.WorkerConfig{Name: "w", Server: l.c.URL(), TokenFile: l.cfg.DataDir + "/worker.token"})
-	dir, err := os.MkdirTemp("", "hung") // visible to the jobs' accounts
+	dir, err := os.MkdirTemp("", "hung") // unlike t.TempDir, this is visible to jobs that run as other OS users
 	l.must(nil, err)
 	command := []string{"sh", "-c", `while [ -d "$0" ]; do sleep 2; done`, dir}
-	defer os.Remove(dir) // the worker waits for its jobs
+	defer os.Remove(dir) // ends the jobs; otherwise the worker would wait for them when it stops
 	l.must(l.c.Service().SetPolicy(t.Context(), entropy.Policy{QuietAfter: entropy.Duration(time.Second)}, entropy.Operation{}))
 	hang := func(name string) {
 		l.must(nil, l.submit(entropy.Submission{ID: entropy.JobID(name), Spec: entropy.JobSpec{Name: name, Command: command, Notify: "ops"}}))
@@ -38,7 +38,7 @@ func TestAQuietJobIsReportedOnceAcrossARestart(t *testing.T) {
 		j, err := l.c.Service().Job(t.Context(), "first")
 		return err == nil && j.Activity != nil && len(j.Activity.Notices) > 0
 	})
-	hang("second") // messages are requested in order
+	hang("second") // notifications are requested in order, so a duplicate for "first" would come before this one
 	if n := len(l.actions()); n != 2 {
 		t.Errorf("%d messages, want 2", n)
 	}

@@ -148,7 +148,7 @@ func TestATargetMustExistForTheTenant(t *testing.T) {
 	l.stop()
 	l.cfg.Executors.Notify = nil
 	l.c, l.stop = runBusControl(t, l.cfg)
-	l.must(l.c.Service().FireSchedule(t.Context(), "nightly", entropy.Operation{})) // a schedule outlives its target
+	l.must(l.c.Service().FireSchedule(t.Context(), "nightly", entropy.Operation{})) // it still fires, although the notification target is gone
 }
 
 func TestANotificationSurvivesAnOutageAndARestart(t *testing.T) {

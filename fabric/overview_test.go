@@ -37,7 +37,8 @@ func (l overviewLab) as(user string) context.Context {
 	return entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: user, Tenant: user})
 }
 
-// submit submits a job, or an array if it has members. Unless the job is held, submit waits for it to fail.
+// submit submits a job, or an array if members > 0. If fails is set, it waits until the job has failed by its queue
+// timeout. Otherwise the job is submitted on hold.
 func (l overviewLab) submit(user string, id entropy.JobID, name string, members int, fails bool) {
 	l.t.Helper()
 	sub := entropy.Submission{ID: id, Hold: !fails, Spec: entropy.JobSpec{Name: name, Tenant: user, Command: []string{"echo", "item-{}"}}}
@@ -57,7 +58,8 @@ func (l overviewLab) submit(user string, id entropy.JobID, name string, members 
 	}
 }
 
-// proves O-2: an array is one row, listed if a member matches, on every page and in every order
+// proves O-2: the job list shows an array as one row if any of its members matches the filter. This holds for every
+// page size and sort order.
 func TestArraysAreOneRow(t *testing.T) {
 	t.Parallel()
 	l := newOverviewLab(t)
@@ -117,7 +119,8 @@ func TestArraysAreOneRow(t *testing.T) {
 	}
 }
 
-// proves O-2, S-1: failures need attention until they are dismissed, and only their tenant sees or dismisses them
+// proves O-2, S-1: a failed job stays on the list of problems that need attention until it is dismissed. Users can see
+// and dismiss only the failures of their own tenant.
 func TestAttentionToFailures(t *testing.T) {
 	t.Parallel()
 	l := newOverviewLab(t)

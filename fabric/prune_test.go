@@ -38,7 +38,7 @@ func TestRetention(t *testing.T) {
 	}
 	l.untilState(c, saver, entropy.Canceled)
 	waits := l.submit(c, entropy.JobSpec{Command: []string{"true"}, After: []entropy.Dependency{{Job: upstream}}, Require: map[string]string{"no": "such"}})
-	for range 80 { // a prune always keeps the journal's newest batches
+	for range 80 { // add newer commits, because a prune always keeps the journal's newest ones
 		l.submit(c, entropy.JobSpec{Command: []string{"true"}, Require: map[string]string{"no": "such"}})
 	}
 	policy, err := c.Policy(t.Context())

@@ -83,7 +83,8 @@ func TestPyTorchThroughCuts(t *testing.T) {
 
 	cuts := trainingCuts(l)
 	for i := range 20 {
-		// Wait for three checkpoints: one may be old and one may have been spooled, so only the third shows that the job is running.
+		// Wait for three checkpoints. The first may be old, and the second may have been saved before the last failure
+		// but uploaded after it. Only the third shows that the job is running.
 		var last entropy.Checkpoint
 		var j *entropy.Job
 		for seen := 0; seen < 3; seen++ {

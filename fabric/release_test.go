@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
-// proves P-4 (upgrades): a worker of each earlier release works with today's control plane, and
-// today's worker with a control plane of each earlier release: jobs get their input, and leave
-// output and files; one is canceled while it runs.
+// proves P-4 (upgrades): a worker of each earlier release works with the current control plane, and the current worker
+// with a control plane of each earlier release. In each combination, jobs deliver their output and artifacts, and a
+// running job can be canceled.
 func TestReleaseBefore(t *testing.T) {
 	t.Parallel()
 	for _, commit := range program.Releases {

@@ -49,8 +49,8 @@ func restoreInto(t *testing.T, from backup.Location, dir string) fabric.Restorat
 	return r
 }
 
-// proves J-7, P-4: after a restore or a promotion, a --no-retry job waits for a person's
-// decision, and a restart does not undo that decision.
+// proves J-7, P-4: after a restore or a promotion, a queued --no-retry job is put on hold, because it may already have
+// run. Once a person has released it, a restart does not put it on hold again.
 func TestTakeoverHoldsNoRetryJobs(t *testing.T) {
 	t.Parallel()
 	ctx, promoted, restored := t.Context(), t.TempDir(), t.TempDir()
@@ -83,8 +83,9 @@ func TestTakeoverHoldsNoRetryJobs(t *testing.T) {
 	}
 }
 
-// proves H-8: a superseded control plane advises a promotion. One promotion is enough to pass the highest generation
-// that it has seen.
+// proves H-8: each promotion starts a new generation. A control plane that stopped because it saw a higher generation
+// advises the operator to promote it. One promotion must then be enough to exceed that generation, however far ahead it
+// is.
 func TestPromoteOvertakesWhatWasSeen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -98,8 +99,8 @@ func TestPromoteOvertakesWhatWasSeen(t *testing.T) {
 	}
 }
 
-// proves P-4, H-8: a worker that joined after the backup gets back in, and follows a second
-// restore of the same backup too.
+// proves P-4, H-8: a worker that joined after a backup was made can rejoin when that backup is restored, and again when
+// the same backup is restored a second time.
 func TestRestoreTwice(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "HEARTBEAT=200ms")
@@ -120,8 +121,9 @@ func TestRestoreTwice(t *testing.T) {
 	}
 }
 
-// proves P-4 (upgrades): a restore migrates nothing, and the migration that follows keeps the
-// new generation and the jump in job numbers. A drill leaves nothing behind.
+// proves P-4 (upgrades): a restore leaves an earlier release's journal in its old format. It only starts a new
+// generation of epochs and skips ahead in the job numbers, and the later migration must preserve both changes. A drill
+// (a trial restore) leaves no files behind.
 func TestRestoreKeepsTheFormat(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{"9d1e97c", "ledger-6"} {
@@ -150,8 +152,9 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 	}
 }
 
-// proves P-4: a data directory that was replaced by a restore cannot make backups that would rotate out those of its
-// successor. Each directory restored from the first backup can itself be backed up, even in an old format.
+// proves P-4: once a restored data directory has been backed up, the directory that it replaced may no longer back up
+// to the same location, where it could push out the newer backups. Each directory restored from the first backup can
+// itself be backed up, even in an old format.
 func TestStaleDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	ctx, unpacked := t.Context(), t.TempDir()
@@ -183,8 +186,8 @@ func TestStaleDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// proves J-7, P-4: a restore lists a --no-retry job that was running at the backup. If it has
-// finished since, it fails with the true reason and does not run again.
+// proves J-7, P-4: a restore reports each --no-retry job that was running when the backup was made. If the worker no
+// longer has the job, the job does not run again. It fails with a message that it may have finished before the restore.
 func TestRestoreOfRunningNoRetryJob(t *testing.T) {
 	t.Parallel()
 	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()
@@ -208,8 +211,8 @@ func TestRestoreOfRunningNoRetryJob(t *testing.T) {
 	}
 }
 
-// proves P-4 (upgrades): a worker of the release at commit 9d1e97c gets only jobs whose files it supports, also after
-// a restart of the control plane, and the other jobs report why they wait.
+// proves P-4 (upgrades): a worker of the release at commit 9d1e97c gets no job that needs newer features for input
+// files or artifact patterns, even after a restart of the control plane. Such jobs report why they wait.
 func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 	t.Parallel()
 	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()

@@ -21,7 +21,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// surprise records a deviation in the ledger, as the analyzer would.
+// surprise records a deviation event (a detected anomaly) in the ledger, as the analyzer would.
 func surprise(t *testing.T, c *fabric.Control, id, entity, channel string) {
 	t.Helper()
 	now := time.Now().UTC()
@@ -33,7 +33,7 @@ func surprise(t *testing.T, c *fabric.Control, id, entity, channel string) {
 	}
 }
 
-// untilOnTheBus waits until the wanted number of messages for each subject is on the stream of findings.
+// untilOnTheBus waits until the stream of anomalies and suggestions has the wanted number of messages for each subject.
 func untilOnTheBus(t *testing.T, c *fabric.Control, want map[string]int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -204,8 +204,8 @@ func TestSurpriseBecomesAction(t *testing.T) {
 	}
 }
 
-// proves E-5: though the control plane is killed again and again while deviations are
-// found, each has one suggestion, one action and one effect.
+// proves E-5: the control plane is killed repeatedly while it detects anomalies. For each anomaly, the rule still makes
+// exactly one suggestion and one action, which submits one job.
 func TestRulesAreKilled(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "rules.yaml")

@@ -138,7 +138,7 @@ func TestAgentKilled(t *testing.T) {
 	c := l.client()
 	w := l.worker("w1", 2)
 	during, after := l.submit(c, l.gated("during")), l.submit(c, l.gated("after"))
-	for _, id := range []entropy.JobID{during, after} { // a job is running from its ACK on, before its process starts
+	for _, id := range []entropy.JobID{during, after} { // wait for output, because a job counts as running before its process starts
 		await.Until(t, "the job's first output", func() bool {
 			chunk, _ := c.Log(t.Context(), entropy.LogQuery{JobID: id, Stream: "stdout"})
 			return len(chunk.Data) > 0

@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 )
 
-// Equal flags are not enough for a failover: the files, secrets and ports that they refer to must be available on both hosts.
+// For a failover to work, the primary and the standby need more than equal flags. The files, secrets and ports that the
+// flags refer to must also be available on both hosts.
 func TestSettingsCoverWhatTheyName(t *testing.T) {
 	executors, err := all.Read(strings.NewReader(`{"notify": {"targets": {"ops": {"kind": "webhook", "url": "env:TEST_HOOK"}}}}`))
 	if err != nil {

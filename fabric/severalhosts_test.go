@@ -58,7 +58,7 @@ func threeHosts(t *testing.T) *hosts {
 	c := h.client()
 	policy, err := c.Policy(t.Context())
 	if err == nil {
-		policy.MultiNodeLease = entropy.Duration(h.ttl) // on a slow machine it would be a minute
+		policy.MultiNodeLease = entropy.Duration(h.ttl) // on a slow machine h.ttl is scaled up so far that this would default to a minute
 		_, err = c.SetPolicy(t.Context(), policy, entropy.Operation{})
 	}
 	if err != nil {

@@ -25,7 +25,7 @@ func TestLeaseOutlastsASlowLedger(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		defer func() { <-time.After(2 * time.Second) }() // protoactor's dead-letter throttle outlives its system
+		defer func() { <-time.After(2 * time.Second) }() // wait for the goroutine of protoactor's dead-letter throttle, which outlives its actor system
 		cfg := fabric.ControlConfig{DataDir: t.TempDir(), Listen: "127.0.0.1:0", NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, Gossip: fabric.GossipConfig{Off: true}}
 		c, err := fabric.OpenControl(t.Context(), cfg)
 		succeed(err)

@@ -21,8 +21,9 @@ import (
 )
 
 // proves P-7, H-8: an up-to-date standby takes over with every acknowledged job, but does not serve until it is
-// promoted. An admin can replicate the data only if the control plane allows standbys. The standby is promoted while it
-// runs and stops the old control plane, and a client that knows both addresses switches to it.
+// promoted. An admin can replicate the data only if the control plane allows standbys. The test promotes the standby
+// while it is still replicating. The new control plane then tells the old one to stop, and a client that knows both
+// addresses switches over.
 func TestStandbyTakesOver(t *testing.T) {
 	t.Parallel()
 	start := func(dir, listen string, allow bool) (c *fabric.Control, stop func()) {
@@ -112,8 +113,9 @@ func TestStandbyTakesOver(t *testing.T) {
 	}
 }
 
-// The fence request to the old control plane's address carries no credential, and its proof cannot be used against the
-// new control plane.
+// A promoted standby sends a fence request, which tells the old control plane to stop. Another server may have that
+// address by now, so the request must carry no credential. The proof of the takeover that it does carry must be useless
+// against the new control plane.
 func TestFenceCarriesNoCredential(t *testing.T) {
 	t.Parallel()
 	calls := make(chan string, 1)

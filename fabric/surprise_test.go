@@ -40,7 +40,8 @@ func suppliers() (items []json.RawMessage) {
 	return items
 }
 
-// importAll sends items in batches, retrying each until it is acknowledged. It calls the function between after each batch.
+// importAll sends items in batches, retrying each until it is acknowledged. After each batch, it passes the number of
+// items sent so far to the callback.
 func importAll(t *testing.T, in entropy.IngestService, items []json.RawMessage, between func(sent int)) {
 	t.Helper()
 	for i := 0; i < len(items); i += 500 {
@@ -50,7 +51,7 @@ func importAll(t *testing.T, in entropy.IngestService, items []json.RawMessage, 
 	}
 }
 
-// settled waits until the analyzer has seen everything, its own findings included.
+// settled waits until the analyzer has processed every event in the ledger, including those that it wrote itself.
 func settled(t *testing.T, s entropy.EntropyService) (st entropy.EntropyStatus) {
 	t.Helper()
 	eventually(t, time.Minute, func() bool {
@@ -65,7 +66,7 @@ func settled(t *testing.T, s entropy.EntropyService) (st entropy.EntropyStatus) 
 	return st
 }
 
-// findings counts the deviation events in a ledger by ID.
+// findings counts a ledger's deviation and recovery events, keyed by their ID and idempotency key.
 func findings(t *testing.T, in entropy.IngestService) map[string]int {
 	t.Helper()
 	found := map[string]int{}
@@ -233,8 +234,8 @@ func TestNoAnalyzer(t *testing.T) {
 	}
 }
 
-// proves E-5, A-1: every finding is published on the bus, by kind and with its ID, including those from before the bus was
-// available.
+// proves E-5, A-1: every anomaly that the analyzer finds is published on the bus, even if it was found while the bus
+// was off. The subject names the kind of entity, and the headers carry the event's ID.
 func TestFindingsOnTheBus(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -295,8 +296,8 @@ func TestFindingsOnTheBus(t *testing.T) {
 	}
 }
 
-// proves E-4: a running fabric detects a missing step within its expected interval by the wall clock alone, when no
-// further events arrive.
+// proves E-4: the analyzer reports a step that does not happen within its usual time. It detects this by the wall
+// clock, without any further event arriving.
 func TestAStepVanishes(t *testing.T) {
 	t.Parallel()
 	c := openControl(t)

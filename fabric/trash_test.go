@@ -9,7 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-// Deleted content leaves the disk unless something else uses it, and backups do not report it as lost.
+// When a job's files are deleted, they are removed from the disk unless another job or a schedule uses them. Backups do
+// not report them as lost.
 func TestDeletedFilesLeaveTheDisk(t *testing.T) {
 	t.Parallel()
 	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()

@@ -71,7 +71,8 @@ func TestAHashGivesNoAccessToAnotherTenantsContent(t *testing.T) {
 	m.put(bob, content)
 	m.must(m.hold(bob, "his", entropy.JobSpec{Project: project}))
 
-	// Backups do not include the blobs' ownership records. Ownership is derived from the tenant's jobs.
+	// Backups do not include the records of which tenant owns which blob. Without those records, a tenant must still be
+	// able to use the blobs that its jobs refer to.
 	records, _ := filepath.Glob(filepath.Join(dir, "store", "owner", "alice"))
 	if len(records) != 1 {
 		t.Fatal("alice has no records")

@@ -269,7 +269,7 @@ func TestTokensThatAreNoGood(t *testing.T) {
 	}
 	other := entropy.Ticket{ClusterID: "another", CAPin: strings.Repeat("ab", 32), Secret: one.Token[strings.LastIndex(one.Token, ".")+1:]}
 	_, err = dialTo(t, c.URL(), entropy.ClientConfig{Token: other.String(), WorkerKey: workerKey(t, "w3")}).Join(t.Context(), entropy.JoinRequest{})
-	hinted(t, err, entropy.CodeForbidden) // the server checks only the secret; the other fields of the ticket just protect it
+	hinted(t, err, entropy.CodeForbidden) // the client sends only the secret, so the token is refused as used up, not for its cluster ID
 }
 
 // proves S-2, S-5 attack 5: revoking a token closes its open streams within a second.

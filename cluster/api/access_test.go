@@ -47,7 +47,8 @@ func TestRouteRoleMatrix(t *testing.T) {
 			resp, _ := w.do(request{method: rt.Method, path: concrete(rt.Pattern), token: token})
 			switch got := resp.StatusCode; {
 			case rt.Public || rt.Admits(callers[role]):
-				if got == 401 || got == 403 && rt.Pattern != "/v1/worker/register" && (role != "producer" || rt.Pattern != "/v1/events") { // own actions only
+				// Producers may read only their own actions' events.
+				if got == 401 || got == 403 && rt.Pattern != "/v1/worker/register" && (role != "producer" || rt.Pattern != "/v1/events") {
 					t.Errorf("%s %s as %s: %d, want it admitted", rt.Method, rt.Pattern, role, got)
 				}
 			case role == "nobody":

@@ -62,8 +62,8 @@ func completions(n int) entropy.CompleteRequest {
 	return req
 }
 
-// BenchmarkWire measures whole jobs over HTTP on loopback, client and server in
-// one process: submit, claim, ACK and complete, in batches.
+// BenchmarkWire measures the HTTP calls that a job needs: submit, claim, ACK and complete, all in batches. The client
+// and the server run in one process and talk over loopback.
 func BenchmarkWire(b *testing.B) {
 	for _, batch := range []int{1, 50, 250} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {

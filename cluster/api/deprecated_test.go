@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
-// A server with only Config.Epoch reports that epoch, and stops when it hears of a later one.
+// A server that sets the deprecated Config.Epoch instead of Config.Journal reports that epoch. It stops serving once a
+// client reports a later one.
 func TestConfigEpoch(t *testing.T) {
 	var superseded []entropy.Position
 	m := entropytest.NewMemory()

@@ -214,7 +214,7 @@ func TestBadParameters(t *testing.T) {
 	w.want(request{method: "GET", path: "/v1/jobs?state=pending,running&state=lost&label=k=v=w&limit=3", token: w.admin}, 200, `"jobs":[]`, `"next":null`)
 }
 
-// proves attacks 24 and 25 at the HTTP layer.
+// proves attacks 24 and 25 at the HTTP layer: a worker's malformed, oversized or stale requests are refused.
 func TestBadWorkerCalls(t *testing.T) {
 	w, m := memoryWorld(t)
 	key := w.knowWorker("w1")

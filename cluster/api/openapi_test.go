@@ -28,9 +28,9 @@ var update = flag.Bool("update", false, "write openapi.yaml anew")
 // operation holds the OpenAPI details of a route that are not in the route table.
 type operation struct {
 	summary string
-	query   []string // name: type: description; a "*" after the name means repeatable, "!" required
+	query   []string // each is "NAME: TYPE: DESCRIPTION"; NAME ends in "*" if it is repeatable, or "!" if it is required
 	header  []string // same format as query
-	body    any      // a value of the request's type; "bytes" for a file
+	body    any      // a value of the request's type, or a string that gives the media type
 	status  int
 	reply   any // a value of the response type, or a string that gives the media type
 }
@@ -483,7 +483,7 @@ func (d *document) object(name string, t reflect.Type) string {
 	empty := d.onWire(v.Interface())
 	(&filler{n: 3}).fill(v.Interface())
 	wire := d.onWire(v.Interface())
-	if len(empty) > 0 { // not "required": a request may omit them
+	if len(empty) > 0 { // always encoded, but not listed as "required", because a request may omit them
 		out.line(3, "x-always-present: [%s]", strings.Join(slices.Sorted(maps.Keys(empty)), ", "))
 	}
 	out.line(3, "properties:")

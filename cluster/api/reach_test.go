@@ -25,7 +25,7 @@ func TestFailoverObstacle(t *testing.T) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header.Set("User-Agent", tc.searcher)
 		r.Header.Set(entropy.HeaderReach, tc.report)
-		for beat := range 9 { // the worker searches for the primary only after a heartbeat is refused
+		for beat := range 9 { // simulate a worker that searches for the primary only after a heartbeat is refused
 			if s.reach.noteHeartbeat(r.WithContext(entropy.WithPrincipal(t.Context(), entropy.Principal{Name: "w"})), 1) == nil {
 				continue
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
-// reusedID is a service whose only job changes its tenant, as when it is pruned and another
-// tenant takes its ID.
+// reusedID is a service with one job, whose tenant the test can change. This simulates that a job is pruned and another
+// tenant submits one with the same ID.
 type reusedID struct {
 	entropy.Service
 	tenant atomic.Value

@@ -283,7 +283,7 @@ func filled[T any]() (v T) {
 	return v
 }
 
-// trip holds one client of each kind, connected to a server that is backed by a recorder.
+// trip is the fixture for round-trip tests: an HTTP server whose service is a recorder.
 type trip struct {
 	t   *testing.T
 	w   *world
@@ -347,7 +347,7 @@ func TestServiceCarriesEveryField(t *testing.T) {
 	job, err = s.Prioritize(ctx, "j1", -3, op)
 	check("Prioritize", err, job, rec.job(), entropy.JobID("j1"), -3, op)
 	br := entropy.BulkRequest{Verb: entropy.VerbPrioritize, Priority: 4, DryRun: true, Filter: filled[entropy.JobFilter](), Operation: op}
-	br.Filter.OmitEnv, br.Filter.Fold = false, false // only for listings
+	br.Filter.OmitEnv, br.Filter.Fold = false, false // these options apply only to job lists, not to bulk requests
 	bulk, err := s.Bulk(ctx, br)
 	check("Bulk", err, bulk, answer(new(entropy.BulkReply)), br)
 	ended := rec.job()
@@ -419,7 +419,7 @@ func TestWorkerServiceCarriesEveryField(t *testing.T) {
 	up := entropy.ArtifactUpload{JobID: "j1", AssignmentID: "a1", SHA256: otherSum, Size: 100, Offset: 50}
 	size, err := ws.StageArtifact(ctx, up, bytes.NewReader([]byte(content)))
 	check("StageArtifact", err, size, int64(77), up, content)
-	size, err = ws.StageArtifact(ctx, up, struct{ io.Reader }{strings.NewReader(content)}) // of unknown length
+	size, err = ws.StageArtifact(ctx, up, struct{ io.Reader }{strings.NewReader(content)}) // the wrapper hides the reader's length
 	check("StageArtifact", err, size, int64(77), up, content)
 	missing, err := ws.StageArtifacts(ctx, "j1", "a1", strings.NewReader(content))
 	check("StageArtifacts", err, missing, []string{otherSum}, entropy.JobID("j1"), entropy.AssignmentID("a1"), content)

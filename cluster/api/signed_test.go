@@ -179,8 +179,9 @@ func TestHeardOnTheWire(t *testing.T) {
 	}
 }
 
-// proves S-3 and attack 9: a worker that signs for the wrong time is told the right time and retries automatically. A
-// call signed for the wrong time cannot be replayed later. A control plane restart is handled in the same way.
+// proves S-3 and attack 9: if the timestamp in a worker's signature is too far from the control plane's clock, the
+// worker is told the right time and retries automatically. A captured call is still refused after the clock has
+// changed. The same holds after a restart of the control plane.
 func TestSignedForAnotherTime(t *testing.T) {
 	var now atomic.Pointer[time.Time]
 	set := func(at time.Time) { now.Store(&at) }
@@ -219,7 +220,7 @@ func TestSignedForAnotherTime(t *testing.T) {
 		}
 	}
 
-	auth := open() // another process, with the same keys
+	auth := open() // simulate a restarted control plane that knows the same keys
 	auth.SetWorkerKey("w1", identity.Hash(w.key("w1")))
 	auth.BindWorkerKey("w1", identity.Hash(w.key("w1")), [32]byte(w.signer("w1").Public().(ed25519.PublicKey)))
 	next := newWorld(t, m, m, func(c *api.Config) { c.Auth = auth })

@@ -139,7 +139,7 @@ func TestEventStreamResumes(t *testing.T) {
 		t.Fatalf("first: %+v", first)
 	}
 	s.Close()
-	s = openStream(t, w, "/events?latest=true", first.id) // Last-Event-ID wins
+	s = openStream(t, w, "/events?latest=true", first.id) // the Last-Event-ID header takes precedence over latest=true
 	defer s.Close()
 	second, e := s.event()
 	if e.EntityID != "job:b" || second.id != "1:2" {

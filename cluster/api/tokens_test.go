@@ -158,7 +158,8 @@ func TestTokenBadInput(t *testing.T) {
 	}
 }
 
-// proves S-2: a ticket is accepted as a bearer token, provided that its cluster ID and any CA pin are correct.
+// proves S-2: a ticket (a token's secret bundled with the cluster ID and an optional CA pin) is accepted as a bearer
+// token, provided that the cluster ID and the pin are correct.
 func TestTicketAsCredential(t *testing.T) {
 	m := entropytest.NewMemory()
 	auth := identity.NewAuthenticator(identity.Config{ClusterID: "c1", CAPin: strings.Repeat("ab", 32)})

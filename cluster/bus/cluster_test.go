@@ -46,7 +46,7 @@ func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 	t.Helper()
 	var routes []*url.URL
 	var held []net.Listener
-	for range n { // reserve a port for each server, and release it just before the server starts
+	for range n { // hold the ports until all are chosen, so that each server gets a different one
 		l, err := net.Listen("tcp", loopback)
 		must(t, err)
 		routes = append(routes, &url.URL{Scheme: "nats-route", Host: l.Addr().String()})

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 )
 
-// ParseEvent reads an event back from each form that CloudAttributes can give it.
+// ParseEvent decodes an event from Entropy's own JSON envelope, and from a CloudEvent in binary or structured mode.
 func TestParseEvent(t *testing.T) {
 	want := entropy.Event{
 		ID: "e1", Type: "job.submitted", EntityID: "job:j1", Schema: 1, Seq: 7, Source: entropy.Source{System: "lab"},

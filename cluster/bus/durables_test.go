@@ -102,7 +102,7 @@ func TestEveryDeliverPolicySurvivesAFailover(t *testing.T) {
 	l.create(jetstream.ConsumerConfig{Durable: "deleted"})
 	must(t, l.js.DeleteConsumer(t.Context(), StreamEvents, "deleted"))
 	l.failOver(12)
-	l.publish(3, 6) // the first two were pruned, and the refill is interrupted
+	l.publish(3, 6) // events 1 and 2 were pruned from the journal, and the next failover interrupts the republishing
 	for range 2 {
 		l.failOver(12)
 		for _, c := range byFirstEvent {
@@ -143,12 +143,12 @@ func TestAConsumerResumesAtItsFirstUnacknowledgedEvent(t *testing.T) {
 	l.failOver(6)
 	l.publish(2, 6)
 	l.next(c, 4)
-	l.next(c, 5) // the fourth message of this stream
+	l.next(c, 5) // has stream sequence 4, the same as the unacknowledged message of the old stream
 	must(t, late.DoubleAck(t.Context()))
 	if info, err := c.Info(t.Context()); err != nil || info.NumAckPending != 2 {
 		t.Errorf("after an acknowledgment for the old stream: %+v, %v", info, err)
 	}
-	l.failOver(2) // a restore rolls the bookmark back
+	l.failOver(2) // simulate a restore to before the consumer's saved position, so the consumer starts over
 	l.publish(1, 2)
 	l.next(c, 1)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Start does not wait for a server with a large store. The address is known immediately, and consumers requested during
-// startup are created afterward.
+// If the embedded server has much stored data to load, Start returns before the server is ready. The address is known
+// immediately, and consumers that are requested in the meantime are created once the server is up.
 func TestLargeStoreStartsLate(t *testing.T) {
 	t.Parallel()
 	goOn := make(chan struct{})

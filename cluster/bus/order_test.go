@@ -6,7 +6,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// proves A-3: an order is queued once, and is redelivered if the executor that took it does not respond.
+// proves A-3: an order (the message that tells an executor to run an action) is queued only once, even if it is
+// published twice. After an executor has taken it, publishing it again queues it again.
 func TestOrderIsGivenOutAgain(t *testing.T) {
 	t.Parallel()
 	b := start(t, Config{})

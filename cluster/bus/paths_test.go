@@ -84,7 +84,8 @@ func TestReaderCatchesUp(t *testing.T) {
 	})
 }
 
-// proves A-3: a consumer delivers only into its creator's account, so its messages cannot pass for reports or requests.
+// proves A-3: a push consumer can deliver only into its creator's NATS account. Otherwise a reader could have stored
+// events delivered to a subject where they would pass for executors' reports or action requests.
 func TestConsumersDeliverToTheirMaker(t *testing.T) {
 	t.Parallel()
 	users := new(directory)

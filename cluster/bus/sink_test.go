@@ -131,7 +131,7 @@ func TestOneStreamIsRebuilt(t *testing.T) {
 	}
 }
 
-// epoch is a History that consists of a single epoch.
+// epoch is a fake journal History that contains every position of one epoch and no others.
 type epoch uint64
 
 func (e epoch) Epoch() uint64                      { return uint64(e) }
@@ -219,7 +219,7 @@ func TestDeadLettersAsJournaled(t *testing.T) {
 // publishes the same bytes without the sink.
 func BenchmarkRelay(b *testing.B) {
 	const n = 256
-	for _, jobs := range []bool{true, false} { // an action's final event also goes to a synced stream
+	for _, jobs := range []bool{true, false} { // actions cost more, because their final event also goes to a stream that syncs to disk
 		b.Run(map[bool]string{true: "jobs", false: "half actions"}[jobs], func(b *testing.B) {
 			s := NewSink(start(b, Config{}), epoch(1))
 			seq := uint64(1)
@@ -369,7 +369,8 @@ func TestRefusalInTheMiddle(t *testing.T) {
 	wantInOrder(t, b, 10)
 }
 
-// Events written directly as protocol frames equal those sent through the NATS client, even while the client is busy.
+// The sink writes large batches directly to the connection as NATS protocol frames. The stored messages must equal
+// those sent through the NATS client, even while the client is publishing other messages.
 func TestFramedFactsAreTheSame(t *testing.T) {
 	t.Parallel()
 	events := facts(1, 600)

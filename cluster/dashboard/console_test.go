@@ -96,7 +96,7 @@ var soak = flag.Bool("soak", false, "run the long variants: a longer random walk
 func TestConsole(t *testing.T) {
 	web := tools(t)
 	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
-	bin, err := os.MkdirTemp("/tmp", "entropy-console-") // jobs run the binary too, under their own accounts if the test is root
+	bin, err := os.MkdirTemp("/tmp", "entropy-console-") // not t.TempDir: if the test is root, jobs run this binary as other OS users
 	if err == nil {
 		err = os.Chmod(bin, 0o755)
 	}
@@ -105,7 +105,7 @@ func TestConsole(t *testing.T) {
 	}
 	t.Cleanup(func() { os.RemoveAll(bin) })
 	entropy := filepath.Join(bin, "entropy")
-	if err := program.Build(entropy, false); err != nil { // 50,000 jobs are too many for the race detector
+	if err := program.Build(entropy, false); err != nil { // build without the race detector, which is too slow for the test's 50,000 jobs
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), await.Within(15*time.Minute))

@@ -131,7 +131,7 @@ func TestReplayMemory(t *testing.T) {
 		seen bool
 	}{{0, false}, {MaxSkew, true}, {2 * MaxSkew, true}, {3 * MaxSkew, true}, {9 * MaxSkew, false}} {
 		if i == 3 {
-			r.seen(Nonce{9}, start.Add(step.at)) // makes the cache start a new generation
+			r.seen(Nonce{9}, start.Add(step.at)) // another nonce makes the cache rotate its current set of nonces to the old one
 		}
 		if got := r.seen(Nonce{1}, start.Add(step.at)); got != step.seen {
 			t.Errorf("after %s: seen %v", step.at, got)

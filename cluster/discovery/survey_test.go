@@ -11,7 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// opened starts, on a free loopback port, the Answerer of a control plane that trusts its network.
+// opened starts an Answerer on a free loopback port. Like a control plane with --trust-lan, it answers workers that
+// have no token.
 func opened(t *testing.T, pin byte, now func() time.Time) netip.AddrPort {
 	t.Helper()
 	free, err := net.ListenPacket("udp4", "127.0.0.1:0")

@@ -114,8 +114,7 @@ func (p *process) kill() {
 	p.cmd.Wait()
 }
 
-// stop ends the process as an operator would, and checks that nothing is left to
-// be reported.
+// stop ends the process with SIGTERM, and checks that its spool holds no unreported results.
 func (p *process) stop() {
 	p.t.Helper()
 	p.cmd.Process.Signal(syscall.SIGTERM)
@@ -135,8 +134,8 @@ func effectsOf(t *testing.T, file string) []string {
 	return strings.Fields(string(b))
 }
 
-// proves A-3 and H-6: an executor that is killed after spooling a result, but before the control plane's verdict on it,
-// resends the result after a restart. The handler runs only once.
+// proves A-3 and H-6: an executor is killed after it has saved a result to disk, but before the control plane has
+// confirmed that result. After a restart it resends the result. The handler runs only once.
 func TestKilledBeforeTheVerdict(t *testing.T) {
 	t.Parallel()
 	reported := make(chan string, 100)
@@ -202,8 +201,8 @@ func TestKilledInTheHandler(t *testing.T) {
 	p.stop()
 }
 
-// proves A-3 and H-6: each action ends once and each attempt starts at most once, even if verdicts are lost, duplicated
-// or delayed and executors are killed at random.
+// proves A-3 and H-6: each action ends once and each attempt starts at most once, even if executors are killed at
+// random and verdicts (the control plane's replies to their reports) are lost, duplicated or delayed.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

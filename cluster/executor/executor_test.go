@@ -54,8 +54,8 @@ func order(command, args string) entropy.ActionOrder {
 	return entropy.ActionOrder{Command: command, Args: []byte(args)}
 }
 
-// proves A-3: an executor reports accepted, started, progress and result under one action_id, and the order is removed
-// from the stream.
+// proves A-3: an executor reports that it has accepted and started an action, then its progress and its result, all
+// under one action_id. The message that told it to run the action is removed from the stream.
 func TestLifeOfAnAction(t *testing.T) {
 	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "restart_job"))
@@ -133,8 +133,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// proves A-3: a cancel verdict cancels the handler's context, and the attempt is reported as canceled. If the verdict
-// is lost, the reply to a heartbeat repeats it.
+// proves A-3: when the control plane tells the executor to cancel an attempt, the handler's context is canceled and the
+// attempt is reported as canceled. If that message is lost, the reply to a heartbeat repeats it.
 func TestCancel(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []bool{false, true} {
@@ -207,8 +207,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// proves H-7: if no verdict arrives before an order's TTL expires, the executor drops the order without running it and
-// tells the control plane.
+// proves H-7: an executor that accepts an action must wait for the control plane's confirmation. If the action's TTL
+// expires first, the executor does not run it, and reports it as expired.
 func TestTTL(t *testing.T) {
 	t.Parallel()
 	conf := one("ops-1", "noop")
@@ -296,7 +296,8 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// proves A-3: an executor whose credential lacks permission to publish reports an error instead of failing silently.
+// proves A-3: if the executor's credential is for another name or command, Run returns an error instead of failing
+// silently.
 func TestForbidden(t *testing.T) {
 	t.Parallel()
 	c := executortest.Start(t, executortest.Config{Executors: map[string][]string{"ops-1": {"restart_job"}, "ops-2": {"other"}}})
@@ -393,7 +394,8 @@ func TestServerComesLater(t *testing.T) {
 	}
 }
 
-// proves A-3: a malformed order is terminated (never redelivered), a malformed verdict is ignored, and the executor keeps working.
+// proves A-3: the executor keeps working after malformed messages. It discards a malformed order to run an action, so
+// that the order is never redelivered, and ignores a malformed reply from the control plane.
 func TestNotUnderstood(t *testing.T) {
 	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "noop"))
@@ -428,8 +430,8 @@ func TestCanceledBeforeItBegan(t *testing.T) {
 	}
 }
 
-// BenchmarkRoundTrip measures the time from publishing an order to the verdict on its result. The handler does nothing,
-// and the server does not sync its streams.
+// BenchmarkRoundTrip measures the time from sending an action to an executor until the control plane accepts its
+// result. The handler does nothing, and the server does not sync its streams to disk.
 func BenchmarkRoundTrip(b *testing.B) {
 	for name, spool := range map[string]bool{"memory": false, "spool": true} {
 		b.Run(name, func(b *testing.B) {

@@ -158,7 +158,8 @@ func TestSpoolTornAtEveryByte(t *testing.T) {
 			}
 			want := map[string]string{}
 			for _, m := range marks {
-				if cut >= int(m.size) || cut == int(m.size)-1 && what != "rubbish" { // only its line break is missing
+				// A record that lacks only its line break survives, unless garbage follows.
+				if cut >= int(m.size) || cut == int(m.size)-1 && what != "rubbish" {
 					want = m.state
 				}
 			}
@@ -191,7 +192,7 @@ func TestSpoolDamagedAtEveryByte(t *testing.T) {
 	s.close()
 	size, torn := int(s.size), leftovers.Memory(t)
 	for at := range size {
-		b := bytes.Clone(whole[:size+100])              // with some of the zeros that follow
+		b := bytes.Clone(whole[:size+100])              // include some of the zeros that are preallocated after the last record
 		_ = os.Remove(filepath.Join(torn, damagedFile)) // left by the previous iteration
 		b[at] ^= 0x10
 		if err := os.WriteFile(filepath.Join(torn, spoolFile), b, 0o600); err != nil {

@@ -78,7 +78,7 @@ func TestClientCertificateIsRenewed(t *testing.T) {
 	s := openSuccession(t, t.TempDir(), "", "")
 	now := time.Now()
 	clock, calls, dir := func() time.Time { return now }, 0, t.TempDir()
-	fresh := func() *identity.ClientCertificate { // simulates a restart; a running client ignores the clock for a just-issued certificate
+	fresh := func() *identity.ClientCertificate { // simulates a restart; a running client would not check the age of a certificate it just got
 		return &identity.ClientCertificate{KeyFile: filepath.Join(dir, "client.key"), CertFile: filepath.Join(dir, "client.pem"), Fetch: issuer(s, clock, &calls), Now: clock}
 	}
 	conf := identity.NewServerCertificate(s, func() []string { return []string{"lab1"} }, nil).Config()
@@ -151,7 +151,8 @@ func TestClientCertificatesRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return &tls.Config{InsecureSkipVerify: true, ServerName: "lab1", ClientSessionCache: tls.NewLRUClientSessionCache(8), // shown whatever the server asks for
+		// GetClientCertificate presents this certificate, whichever CAs the server asks for.
+		return &tls.Config{InsecureSkipVerify: true, ServerName: "lab1", ClientSessionCache: tls.NewLRUClientSessionCache(8),
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
 	}
 	conf := identity.NewServerCertificate(s, func() []string { return []string{"lab1"} }, nil).Config()

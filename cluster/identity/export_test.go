@@ -1,4 +1,5 @@
 package identity
 
-// RememberAtMost limits each of the two generations of the authenticator's replay cache to n signatures.
+// RememberAtMost shrinks the authenticator's replay cache. The cache has a current and a previous set of signatures,
+// and each then holds at most n.
 func RememberAtMost(a *Authenticator, n int) { a.replays.max = n }

@@ -17,7 +17,8 @@ func TestJobOfRevokedOwner(t *testing.T) {
 	a := identity.NewAuthenticator(identity.Config{})
 	a.Set([]entropy.Token{
 		user("1", "renewed", -time.Minute, false), user("2", "renewed", time.Minute, false),
-		user("3", "reused", -time.Minute, true), user("4", "reused", time.Minute, false), // earlier releases did not set Token.Since
+		// Token.Since normally marks a reused name. It is left unset, as in the tokens of earlier releases.
+		user("3", "reused", -time.Minute, true), user("4", "reused", time.Minute, false),
 		{ID: "live", Role: entropy.RoleAdmin}, {ID: "revoked", Role: entropy.RoleAdmin, Revoked: true},
 	})
 	for owner, want := range map[string]bool{

@@ -90,12 +90,14 @@ func TestSignatureAdmitsOnce(t *testing.T) {
 	}
 }
 
-// proves S-3: the Signing setting determines which workers must sign. Binding a worker to a key cancels its open calls
-// that the key did not sign.
+// proves S-3: the Signing setting determines which workers must sign their calls. Once BindWorkerKey has recorded a
+// worker's signing key, any of the worker's open calls that were not signed with it are canceled.
 func TestWhoHasToSign(t *testing.T) {
 	for _, c := range []struct {
-		conf                     identity.Signing
-		free, bound, signed, own bool // whether a call is accepted if unsigned before binding (free), unsigned after it (bound), or signed
+		conf identity.Signing
+		// These say whether a call is accepted: an unsigned one before BindWorkerKey (free) and after it (bound), and a
+		// signed one (signed). The field "own" says whether SignedBy reports the signer.
+		free, bound, signed, own bool
 	}{
 		{identity.SignOnceSeen, true, false, true, true},
 		{identity.SignRequired, false, false, true, true},
@@ -183,8 +185,9 @@ func TestSigningKeyFile(t *testing.T) {
 	}
 }
 
-// A run key is valid only for the worker and the control plane run for which it was offered, and only until the worker
-// is revoked. Each signature is accepted once. This holds whether or not the control plane has cached the key.
+// A run key is a secret that a worker shares with one control plane process and uses to sign its calls. It is valid
+// only for that worker and that process, and only until the worker is revoked. Each signature is accepted once. This
+// holds whether or not the control plane has cached the key.
 func TestRunKey(t *testing.T) {
 	s := newSigning(t, identity.Config{})
 	run, hash := s.a.Run().ID, identity.Hash(s.key)

@@ -109,7 +109,8 @@ func TestDebeziumResent(t *testing.T) {
 	}
 }
 
-// proves I-5: the control plane learns the ID that earlier releases gave a change, also when the client applied the rules.
+// proves I-5: earlier releases derived a different event ID from the same Debezium record. The control plane gets that
+// ID in Observation.Formerly, even if the client normalized the record before sending it.
 func TestDebeziumFormerID(t *testing.T) {
 	item := []byte(row("orders", "c", "null", `{"id":1}`))
 	old, _, _ := normalizer(t, ingest.Config{Rules: []ingest.Rule{{Name: "old", Match: map[string]string{"op": "c"}, Type: "t", Entity: "a:b", TS: "ts_ms"}}}).Normalize(item, came)

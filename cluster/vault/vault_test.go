@@ -18,7 +18,7 @@ import (
 type journal struct {
 	docs   map[string]*entropy.Secret
 	events []entropy.Event
-	err    error // returned by the next append
+	err    error // if not nil, every append fails with this error
 }
 
 func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
@@ -116,7 +116,7 @@ func worker(t *testing.T, name string) context.Context {
 	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleWorker, Name: name})
 }
 
-// run assigns to a worker a job that belongs to tenant and uses the given secrets.
+// run creates a job of the given tenant that uses the given secrets, and assigns it to the worker.
 func (b *bench) run(id entropy.JobID, tenant, worker string, secrets map[string]string) entropy.Held {
 	b.jobs[id] = &entropy.Job{ID: id, State: entropy.Assigned, Spec: entropy.JobSpec{Tenant: tenant, Secrets: secrets}, Lease: &entropy.Lease{AssignmentID: "a-" + entropy.AssignmentID(id), WorkerID: entropy.WorkerID(worker)}}
 	return entropy.Held{JobID: id, AssignmentID: "a-" + entropy.AssignmentID(id)}

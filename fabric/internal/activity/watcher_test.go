@@ -46,7 +46,8 @@ func newLab(members int) *lab {
 	return l
 }
 
-// beat sends a heartbeat about the members, by rank, five seconds after the last.
+// beat advances the clock by five seconds and sends a heartbeat in which held[i] describes the job's member of rank i.
+// It returns the assignments that may now proceed from their setup to their command.
 func (l *lab) beat(held ...entropy.Held) []entropy.AssignmentID {
 	l.at = l.at.Add(5 * time.Second)
 	for rank := range held {
@@ -201,7 +202,7 @@ func TestSeldomReportsAreNeverGroundsForARestart(t *testing.T) {
 	l := newLab(0)
 	l.job.Attempts[0].StartedAt = new(l.at)
 	for i := range int64(1000) {
-		if i == 450 { // as in a failover
+		if i == 450 { // simulate a failover, which loses the watcher's state
 			clear(l.runs)
 			l.followJob(l.job)
 		}

@@ -55,7 +55,7 @@ func (o *outbox) Job(context.Context, entropy.JobID) (*entropy.Job, error) {
 	return &o.job, nil
 }
 
-// sent returns the arguments of the messages about some events.
+// sent feeds the events to a new notifier, and returns the JSON arguments of each notification that it requests.
 func sent(t *testing.T, events ...entropy.Event) []string {
 	l := newTimeline(t, false)
 	l.happen(events...)
@@ -127,7 +127,8 @@ func TestRewordingAnAlarmSendsNothingNew(t *testing.T) {
 
 func TestAnUpgradeSendsNoAlarmAgain(t *testing.T) {
 	n, o := alarmNotifier()
-	// Release fcf6d0ad derived the action's ID from the day and the alarm's text without its quantities.
+	// Pretend that release fcf6d0ad has already sent this alarm. It derived the action's ID from the day and the
+	// alarm's text, with quantities such as "3m0s" removed.
 	o.ids[(&message{command: CommandAlarm, cause: "ops\x002026-03-01the bus is  behind the journal; start it"}).id()] = true
 	a := entropy.Alarm{Kind: alarms.SinkBehind, Subject: "bus", Text: "the bus is 3m0s behind the journal", Hint: "start it"}
 	if poll(t, n, noon, a); len(o.args) != 0 {

@@ -202,7 +202,7 @@ func TestALostWorkerIsReportedAfterItsMute(t *testing.T) {
 	l.n.conf.Muted = func(context.Context, []string) map[string]bool { return muted }
 	lost := []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "w", State: entropy.WorkerLost, LostAt: new(l.now)}}}
 	l.n.trackLosses(t.Context(), lost, l.now)
-	clear(muted) // the analyzer is busy
+	clear(muted) // simulate an analyzer that is too busy to say what is muted
 	l.n.trackLosses(t.Context(), lost, l.now)
 	l.pass(2 * maxAlarmAge)
 	l.want()

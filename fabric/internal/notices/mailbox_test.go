@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 )
 
-// burst posts 400 letters at once, of which the first is canceled and the last reports a failed job. It returns the
-// texts of the messages sent.
+// burst queues 400 notifications for one target at once. The first is canceled, and the last reports a failed job. It
+// returns the texts of the messages that are sent, each of which may combine several notifications.
 func burst(t *testing.T, target notify.Target, alarms bool, outcome error) (texts []string) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNotifier(map[string]notify.Target{"ops": target})

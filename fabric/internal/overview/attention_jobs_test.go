@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// queueLab is a journal and a scheduler for which jobs named "never..." can never run.
+// queueLab is a fake service with a real journal. It reports that jobs whose IDs start with "never" can never run.
 type queueLab struct {
 	entropy.Service
 	journal   *journal.Journal
@@ -61,7 +61,8 @@ func (l *queueLab) submit(t *testing.T, tenant, name string, n int, vary func(i 
 	}
 }
 
-// proves O-2, S-1: a user's job that can never run is found behind held and healthy jobs
+// proves O-2, S-1: a job that can never run is reported to its user, even if many held and runnable jobs are ahead of
+// it in the queue.
 func TestNeverBehindALongQueue(t *testing.T) {
 	j, err := journal.Open(t.Context(), journal.Config{Path: filepath.Join(t.TempDir(), "journal.db")})
 	if err != nil {

@@ -151,7 +151,7 @@ func TestJob(t *testing.T) {
 	}
 }
 
-// proves A-6: an order carries the action's ID.
+// proves A-6: an order (Control-M's term for a request to run jobs) carries the action's ID.
 func TestRun(t *testing.T) {
 	f := &fake{}
 	res, err := start(t, f).Call(t.Context(), "controlm_run", `{"ctm":"workbench","folder":"AutomationAPISampleFlow","jobs":"TestJob*","variables":{"SLOT":"16:30"}}`)
@@ -163,8 +163,8 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// proves A-6: if the response to an order is lost, both the same attempt and the next one check whether the order
-// arrived before it is resent.
+// proves A-6: if the response to an order (a request to run jobs) is lost, the handler asks Control-M whether the order
+// arrived. The action's next attempt asks too, before it sends the order again.
 func TestOpenOrder(t *testing.T) {
 	second := func(task *executor.Task) { task.Order.Attempt = 2 }
 	for name, c := range map[string]struct {

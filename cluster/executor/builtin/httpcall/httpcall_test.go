@@ -236,7 +236,7 @@ func TestPatience(t *testing.T) {
 	}
 }
 
-// proves A-7, and that long responses are truncated.
+// proves A-7: a dry run sends nothing. The test also checks that long responses are truncated.
 func TestDryRunAndLimits(t *testing.T) {
 	var calls atomic.Int32
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -253,7 +253,8 @@ func TestDryRunAndLimits(t *testing.T) {
 	}
 }
 
-// proves that secrets can be given only by reference, and that the error for an unreadable reference does not quote the reference.
+// proves that a secret can be given only as a reference (env:NAME or file:/path). If the secret itself is given by
+// mistake, the error does not quote it.
 func TestSecrets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {

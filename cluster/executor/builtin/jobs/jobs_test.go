@@ -196,7 +196,7 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
-// proves A-3: canceling a restart that waits for a job to end ends the wait.
+// proves A-3: restart_job stops waiting for the old job to end when its context is canceled.
 func TestCanceledRestart(t *testing.T) {
 	f := &fake{state: entropy.Running, waits: 1 << 30}
 	ctx, cancel := context.WithCancel(t.Context())

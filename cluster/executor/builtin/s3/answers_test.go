@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 )
 
-// S3 reports a copy that fails midway with 200 OK and an error as the body, and gives the same response to a HEAD
-// request for a missing key and a missing bucket. Neither is a success.
+// Two S3 responses must not be mistaken for success. A copy that fails midway gets 200 OK, with the error in the body.
+// A HEAD request in a missing bucket gets the same 404 as one for a missing key.
 func TestMisleadingAnswers(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := strings.TrimSuffix(r.URL.Path, "/"); {
