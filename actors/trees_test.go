@@ -20,7 +20,8 @@ func (l *lab) actorWorker(slots int) *node {
 	return n
 }
 
-// tokenOf returns the context of a call with an attempt's token.
+// tokenOf returns a context for calls that the running job h makes itself, such as submitting a child. The context
+// authenticates the caller as that job, with the assignment ID of its attempt as the token.
 func tokenOf(h entropy.Held) context.Context {
 	return entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleJob, Name: string(h.JobID), Token: string(h.AssignmentID)})
 }
@@ -73,8 +74,8 @@ func TestCancelDescendsAfterARestart(t *testing.T) {
 	})
 }
 
-// If a job lacks --actor, its child only records it as the parent, and is not canceled with it. Explain suggests
-// --actor if the child is waiting for the parent's slot.
+// If a job was submitted without --actor, its children record it as their parent but are not canceled with it. If such
+// a child is waiting for the worker slot that its parent occupies, Explain suggests --actor.
 func TestChildrenOfOrdinaryJobs(t *testing.T) {
 	inLab(t, func(l *lab) {
 		w := l.actorWorker(1)

@@ -52,9 +52,10 @@ func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
 	s.stalls, s.needs, s.members = nil, nil, nil
 }
 
-// adoptAbsences accepts missing events as normal. It applies to the given series or, if that is a kind-wide series, to
+// adoptAbsences accepts missing events as normal. It applies to the given series or, if that covers a whole kind, to
 // the series of all the kind's entities. In each series where a missing event raised an alarm, it stops waiting and
-// discards the learned gaps between events. Relearning starts from a count of one case that ended at this step.
+// discards the learned gaps between events. It then records one case as having ended at this step, so that the new
+// statistics allow for that.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
 	for _, s := range a.series.NewestFirst() {
@@ -62,7 +63,7 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 			continue
 		}
 		relearned[s] = true
-		if _, own := s.next.Expect(); !own { // its cases use the gaps of its kind
+		if _, own := s.next.Expect(); !own { // too little data or too many unfinished cases, so its deadlines come from its kind
 			relearned[s.above] = true
 		}
 		a.waits.disarm(&s.wait)
@@ -78,7 +79,7 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	for _, c := range a.cases.NewestFirst() {
 		if w := &c.wait; relearned[w.level] && !w.of.settled {
 			a.absentEnded(w, at, EndedAdopted)
-			w.stage = idle // the case ends when the wait is due
+			w.stage = idle // expect no next step; the case simply ends at its deadline
 		}
 	}
 }

@@ -23,7 +23,7 @@ type Analyzer struct {
 	kinds     map[string]*kind
 	waits     waits
 	keys      recent
-	discovery *detect.Discovery // limits false alarms for windows
+	discovery *detect.Discovery // limits false alarms from tests of windows (batches of observations)
 	whole     *detect.Discovery // limits false alarms for whole cases
 	numbers   *detect.Discovery // limits false alarms for numeric values
 	scratch   sketch.Histogram  // reused by baseline.Mix
@@ -37,7 +37,7 @@ type Analyzer struct {
 	tried     func(channel string, p float64) // called for every statistical test, whatever its result; may be nil
 	muted     func(entity, step string, at time.Time) bool
 	open      int // number of open window deviations
-	tested    int // series that are ready to be tested
+	tested    int // number of series with enough history for their windows to be tested
 	settled   int // tracked cases that appear to have ended
 }
 
@@ -64,9 +64,9 @@ type kind struct {
 	last    changed
 	norm    sequence.Norm    // distribution of its cases' scores
 	odd     uint32           // one bit per recent case, set if the case was unusual
-	odds    map[oddID]oddWay // the respects in which its cases have been unusual
+	odds    map[oddID]oddWay // the unusual patterns seen in its cases, such as a rare transition
 
-	underway []*openCase // cases that checkGoals has yet to check, oldest first
+	underway []*openCase // cases not yet checked for reaching their usual final step, oldest first
 }
 
 // New returns an empty Analyzer.
@@ -169,8 +169,9 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	case o.Alone:
 	case o.Case != "":
 		a.follow(&o, class, own, all, &r)
-		// Test the duration that follow inferred from the previous step, unless the event is Entropy's own (other
-		// series have those durations) or this is the series' first duration (most entities never have a second).
+		// The event carried no duration, so a.follow used the time since the previous step. Test whether that is
+		// unusually long. Skip Entropy's own events, whose durations other series already cover. Also skip a series'
+		// first duration, because most entities never have a second.
 		if o.Timed && !stated && !cut && o.Source != ownSource && own.within > 0 {
 			a.run(&o, own, false)
 		}
@@ -223,7 +224,7 @@ func (a *Analyzer) parent(s *series) *series {
 	return above
 }
 
-// windowed is the channel name under which window tests are passed to Analyzer.tried.
+// windowed is the channel name that the Analyzer.tried hook receives when a window of durations is tested.
 const windowed = "window"
 
 // recordTest passes a test's p-value to the tried hook, if set.
@@ -253,7 +254,7 @@ func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 		all.base.Learn(o.At, baseline.HourOfWeek(o.At), bucket, 1)
 	}
 	if all.deviating() && o.At.Sub(all.latestWindow()) >= cleanWindows*a.config.MaxSpan {
-		a.windowEnded(all, o.At, EndedGivenUp) // too few of its entities are still active
+		a.windowEnded(all, o.At, EndedGivenUp) // too few entities are active to fill the windows that would show a recovery
 	}
 	return bits
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 )
 
-// branches holds the gaps from a step to each of its successors. While there is only one successor, its gaps equal
-// series.next and are not stored twice.
+// branches holds the times between a step and the next one, separately for each step that has followed it. While only
+// one step has ever followed, just its name is stored, because series.next already has its times.
 type branches struct {
 	only string
 	each []branch
@@ -74,23 +74,23 @@ func (s *series) gapsTo(step string) *baseline.Gaps {
 	return nil
 }
 
-// leastShare is the probability below which a successor is not modeled separately. It equals the tail probability
-// at which an event is late.
+// leastShare is the probability below which a possible next step does not get its own part in the expected gap. It
+// matches the threshold for lateness: an event is late once only this fraction of normal events take longer.
 const leastShare = 0.001
 
 // branchYoung is the number of gaps to a successor that an entity must have seen to rely on them alone. Until then,
 // they are mixed with the gaps of its whole kind. Estimating a 99th percentile takes a hundred samples.
 const branchYoung = 100
 
-// mixID is the key under which branched caches an expected gap. It consists of the series of a case's last step and the
-// case's most recent steps, which determine the likely successors.
+// mixID is the cache key for the results of Analyzer.branched. The level field is the series that supplies the times
+// between steps. The context field holds a case's latest steps, which determine what is likely to follow.
 type mixID struct {
 	level   *series
 	context sequence.Context
 }
 
-// mixed is an expected gap that branched has cached. It is recomputed after a limited number of uses: 2% of its sample
-// size, and at most 1,000.
+// mixed is a cached result of Analyzer.branched: the expected time until a case's next step. It is recomputed after a
+// limited number of uses: 2% of its sample size, and at most 1,000.
 type mixed struct {
 	expect baseline.Expectation
 	uses   int

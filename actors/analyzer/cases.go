@@ -18,31 +18,31 @@ type openCase struct {
 	entity     string // entity of its first step
 	from, at   time.Time
 	first      *series       // series of its first step
-	patience   time.Duration // the longest wait that any of its steps was allowed
+	patience   time.Duration // the longest time that any of its steps could take before counting as missing
 	last       *series       // series of its last step
 	context    sequence.Context
 	steps      []string          // its first maxSteps steps
 	since      []float32         // time of each step, in seconds after the first
 	symbols    []sequence.Symbol // symbol of each step
-	place      int               // position in its kind's order drift test, starting at 1
+	place      int               // its number among the cases passed to kind.drift, from 1; 0 if not passed yet
 	counted    bool              // included in its kind's case count
 	settled    bool              // presumed to have ended; undone if it continues
 	open       bool              // its source reports the ends of cases, but has not reported this one's
 	closed     bool              // its source reported its end
-	odd        bool              // it was reported as rare
+	odd        bool              // it was already reported as unusual, so reportRare must skip it
 	novel      bool              // it had a rare step, so it is not judged as a whole
 	serial     int               // its number among the cases of its kind, from 1
 	listed     bool              // it raised an alarm for a rare step
 	siblings   int               // estimated number of cases that its entity has had
 	lacking    *Ended            // set if it was reported for steps missing at its end
 	retracted  int               // number of such reports that were retracted
-	set        uint64            // the hash of its steps, whatever their order; see mark
-	resumed    bool              // it continued after a set of steps with which cases commonly end
-	mixed      bool              // its steps are of several kinds, whose symbols differ
-	fresh      bool              // its newest step came for the first time
+	set        uint64            // order-independent hash of its steps: the sum of mark(step)
+	resumed    bool              // it looked complete (see isComplete), but then had another step
+	mixed      bool              // its events belong to several entity kinds, so its symbols are not comparable
+	fresh      bool              // its newest step had not occurred in it before
 	loose      bool              // its two newest steps may occur in either order
 	overlapped bool              // a step began before the previous one ended
-	fanned     bool              // it has overlapping steps, and a step with no fixed position
+	fanned     bool              // it fans out into steps that run in parallel and finish in any order
 	wait       wait
 	surprise
 }
@@ -53,8 +53,8 @@ const maxSteps = 256
 // fewSteps is the initial capacity of a case's slices.
 const fewSteps = 4
 
-// The minimum surprisal at which a single transition is a deviation, and the minimum number of times that its
-// context must have been seen.
+// A single transition between steps is reported if its surprisal is at least unseenBits, and the steps that lead up to
+// it have been seen at least unseenSeen times.
 const (
 	unseenBits = 12
 	unseenSeen = 50
@@ -235,7 +235,7 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 		return
 	}
 	if o.At.Equal(own.latest) { // simultaneous events are one occurrence
-		o.Timed = o.Timed || !o.Valued // count a duration of 0, except for numeric readings
+		o.Timed = o.Timed || !o.Valued // use a duration of 0 if the event has neither a duration nor a numeric value
 		return
 	}
 	w, isRun := &own.wait, o.Timed || o.Outcome != ""
@@ -336,8 +336,8 @@ func (a *Analyzer) overdue(w *wait) {
 	}
 }
 
-// markCertain moves a wait to its final stage. A case that raised an alarm stays open a while longer, in case its
-// next step still arrives.
+// markCertain moves a wait to its final stage, in which the event is too late for chance to explain. A case that raised
+// an alarm stays open a while longer, in case its next step still arrives.
 func (a *Analyzer) markCertain(w *wait) {
 	w.stage = certain
 	if w.of == nil {
@@ -347,7 +347,7 @@ func (a *Analyzer) markCertain(w *wait) {
 		a.waits.arm(w, w.due.Add(max(a.config.Idle, w.expect.Missing)))
 		return
 	}
-	a.absentEnded(w, w.due, EndedGivenUp) // cases occasionally end at this step
+	a.absentEnded(w, w.due, EndedGivenUp) // no alarm was raised, so assume that the case simply ended at this step
 	a.settle(w.of, w.due)
 }
 
@@ -369,7 +369,7 @@ func (a *Analyzer) chanceAt(perDay float64) float64 {
 	return min(0.001, a.config.singles().FalseAlarms/max(1, perDay))
 }
 
-// certainAt returns the time at which a wait moves from missing to certain.
+// certainAt returns the time at which the awaited event will be too late for chance to explain (the stage "certain").
 func (a *Analyzer) certainAt(w *wait) time.Time {
 	at := w.after(max(w.expect.Missing, min(w.expect.Certain(a.chance(w)), maxWaitFactor*w.expect.P99)))
 	if w.of == nil && w.since.Add(w.series.cadence.tolerated).After(at) {
@@ -378,7 +378,8 @@ func (a *Analyzer) certainAt(w *wait) time.Time {
 	return at
 }
 
-// maxWaitFactor caps the time until the certain stage, as a multiple of the 99th-percentile gap.
+// maxWaitFactor caps how long an event may be awaited before it counts as certainly missing. The cap is this multiple
+// of the 99th-percentile gap between events.
 const maxWaitFactor = 50
 
 // caseShare restricts alarms about a case's next step. A missing next step raises an alarm only if at most this
@@ -389,7 +390,10 @@ const caseShare = 0.001
 func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	p, limit := w.expect.Surprise(w.gap()), a.chance(w)
 	if w.of != nil {
-		limit = caseShare // p includes the cases that normally end here; certainAt has already tested the delay
+		// A case may have no next step simply because it has ended. p includes that probability, so it may never fall
+		// to a.chance(w), however long the delay. Use a looser limit. The delay itself is still held to a.chance(w), by
+		// certainAt.
+		limit = caseShare
 	}
 	d := Deviation{
 		Entity: w.series.name(), Step: w.series.step, Channel: channel, At: w.due, From: w.since, To: w.due,
@@ -438,7 +442,8 @@ func (w *wait) running() bool {
 	return w.source == ownSource && w.of.class == "jobs" && (w.series.step == "started" || w.series.step == "reattached")
 }
 
-// waited passes the p-value of an awaited event's arrival time to the tried hook.
+// waited is called when an awaited event arrives. It passes the p-value of the event's delay to the a.tried hook, if
+// set.
 func (a *Analyzer) waited(w *wait, at time.Time) {
 	if a.tried == nil || w.stage == idle {
 		return

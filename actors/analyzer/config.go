@@ -9,12 +9,12 @@ import (
 // Config sets an Analyzer's limits. The zero value selects the defaults, at which its accuracy was measured.
 type Config struct {
 	Series    int                    // (entity, step) pairs remembered; 0 means 100,000
-	Values    int                    // (entity, step) pairs whose numbers are watched, about 15 KiB each; 0 means 4,096
+	Values    int                    // (entity, step) pairs whose numeric values are tracked, about 15 KiB each; 0 means 4,096
 	Cases     int                    // open cases remembered; 0 means 100,000
 	Kinds     int                    // kinds of entities whose order of steps is learned; 0 means 64
-	Window    int                    // observations after which a window closes; 0 means 50
+	Window    int                    // size of a window, a batch of observations that are tested together; 0 means 50
 	MinSpan   time.Duration          // minimum duration of a window; 0 means 1 minute
-	MaxSpan   time.Duration          // age at which a window closes if it has baseline.Young observations; 0 means 24 hours
+	MaxSpan   time.Duration          // age at which a window that is not full is tested, if it has baseline.Young observations; 0 means 24 hours
 	Skew      time.Duration          // how far in the future an event may lie; 0 means 5 minutes
 	Idle      time.Duration          // idle time that ends a case with no expected next step; 0 means 24 hours
 	Adopt     time.Duration          // time after which a deviation becomes the new normal; 0 means 21 days

@@ -8,7 +8,7 @@ import (
 // crowd counts a series' late and missing events per hour, to limit how many are reported. Only a few events an hour
 // are late by chance. If many are, they have a common cause, such as a long queue, and reporting each adds nothing.
 type crowd struct {
-	hour   int64 // since 1970
+	hour   int64 // the hour being counted, in hours since 1970
 	alarms uint32
 	others uint32 // events that are not alarms
 }
@@ -20,7 +20,7 @@ const (
 )
 
 // shouldReport counts an event and returns whether to report it. Beyond the hourly limit, it returns true only when the
-// count doubles.
+// count reaches a power of two.
 func (c *crowd) shouldReport(at time.Time, alarm bool) bool {
 	if hour := at.Unix() / 3600; hour != c.hour {
 		*c = crowd{hour: hour}

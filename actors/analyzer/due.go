@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 )
 
-// maxScheduledPerDay is the highest rate, in runs per day, at which a recurring event gets a calendar.
+// maxScheduledPerDay is the highest rate, in runs per day, at which the analyzer tries to learn the weekdays and time
+// of day of a recurring event.
 const maxScheduledPerDay = 6
 
 // expectNextRun records a run in the series' calendar and returns the expected gap until the next run. The expectation

@@ -15,7 +15,7 @@ type Ended struct {
 	From    time.Time `json:"from"` // Deviation.From
 	At      time.Time `json:"at"`
 	How     string    `json:"how"`
-	Repeats int       `json:"repeats,omitempty"` // Deviation.Repeats, for a whole case or an episode
+	Repeats int       `json:"repeats,omitempty"` // Deviation.Repeats of the report that ends; set for unusual cases and lasting faults
 	Why     string    `json:"why,omitempty"`     // for consecutive faults, the explanation with their final count
 }
 
@@ -24,7 +24,7 @@ const (
 	EndedNormal    = "normal"    // the series recovered, for example with three normal windows in a row
 	EndedAdopted   = "adopted"   // it was accepted as the new normal
 	EndedCame      = "came"      // the late or missing event arrived
-	EndedGivenUp   = "given_up"  // it is no longer watched and no recovery is known, as when a case is closed without its event
+	EndedGivenUp   = "given_up"  // tracking stopped without a recovery, as when a case ends without the missing event
 	EndedForgotten = "forgotten" // its state was evicted
 )
 
@@ -52,7 +52,7 @@ func (a *Analyzer) absentEnded(w *wait, at time.Time, how string) {
 	a.ended = append(a.ended, e)
 }
 
-// windowEnded ends the open deviation of a series' windows.
+// windowEnded ends the series' open deviation that was found by testing a window (a batch) of its durations.
 func (a *Analyzer) windowEnded(s *series, at time.Time, how string) {
 	a.ended = append(a.ended, Ended{Entity: s.name(), Step: s.step, Channel: s.channel, From: s.from, At: at, How: how})
 	s.opened, s.channel, s.from = time.Time{}, "", time.Time{}

@@ -7,7 +7,7 @@ import "time"
 type episode struct {
 	opened      time.Time // when the alarm was raised; zero if closed
 	from        time.Time // time of the first faulty event
-	faulty      int       // events since from
+	faulty      int       // number of faulty events counted in the episode
 	clean       int       // normal events in a row
 	escalations int       // further alarms, because it got worse
 	ended       time.Time // when the previous episode ended
@@ -60,7 +60,7 @@ func (a *Analyzer) finish(e *episode, entity, step, channel string, at time.Time
 		return
 	}
 	end := Ended{Entity: entity, Step: step, Channel: channel, From: e.from, At: at, How: how, Repeats: e.escalations}
-	if channel != Value { // a numeric series' range may already include the episode's values
+	if channel != Value { // skip numeric series: the usual range that the text quotes may include the faulty values by now
 		end.Why = a.Present(entity, step, channel)
 	}
 	a.ended = append(a.ended, end)

@@ -61,8 +61,8 @@ const (
 	// burstRatio is the ratio of the 99th-percentile gap to the median above which events come in bursts. For
 	// random arrivals it is 6.6.
 	burstRatio = 100
-	// To be expected to recur, a series must have lasted this many times as long as its longest pause. The first factor
-	// applies to regular gaps, the second to irregular ones.
+	// A series' next event is expected only after the series has been active for a multiple of its longest pause. The
+	// multiple is regularPauses if its events are evenly spaced, and irregularPauses otherwise.
 	regularPauses   = 6
 	irregularPauses = 20
 	// leastSchedule is how long regular runs must continue to count as a schedule rather than as a loop in a script.

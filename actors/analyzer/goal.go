@@ -9,9 +9,9 @@ import (
 // It detects cases that start to end early, for example at a new error step. Deadlines cannot detect that, because no
 // step has ever followed the new one, so none is expected or reported missing.
 type goal struct {
-	step  *series // the goal step's series, or nil; step.members is the streak of cases that ended without it
+	step  *series // series of the usual final step, or nil; its members field counts the cases that missed it
 	cases float32
-	had   map[string]float32 // the cases that had each step
+	had   map[string]float32 // number of cases that had each step
 }
 
 // goalMemory is the number of cases at which the counts of a goal are halved.
@@ -57,7 +57,7 @@ func (a *Analyzer) checkGoals(k *kind, at time.Time) {
 		if c.first.cases > 1 {
 			a.checkGoal(c.first, c, at)
 		}
-		if c.first.goal == nil || c.first.goal.cases <= fewEvents { // the entity may never have enough cases
+		if c.first.goal == nil || c.first.goal.cases <= fewEvents { // too few cases to judge the entity alone, so check its kind too
 			a.checkGoal(c.first.above, c, at)
 		}
 	}
@@ -103,7 +103,7 @@ func (a *Analyzer) missedGoal(s *series, c *openCase, at time.Time) bool {
 	case !t.isOpen() && (muted || t.length > 0 && c.from.Sub(t.since) < time.Duration(t.length)*apart):
 		t.count(true, c.from)
 	default:
-		a.followMute(s, at) // Observe does this on each event of the step, but the step is not occurring
+		a.followMute(s, at) // Observe tracks mutes only when the step occurs, and this step is missing
 		a.lacksMember(s, c, false, at)
 	}
 	return t.n() >= fewEvents && t.bad() <= t.n()/10

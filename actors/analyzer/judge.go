@@ -19,18 +19,19 @@ import (
 type surprise struct {
 	most     float64            // the bits of the most surprising transition
 	then     string             // that transition's target step
-	expected *sequence.Expected // the step expected instead; nil if not recorded
+	expected *sequence.Expected // the step that was likeliest in place of that target; nil if not recorded
 	after    string             // that transition's source step
-	tied     bool               // an unseen step had the same time as the one before it
+	tied     bool               // a very surprising step had the same timestamp as the previous step
 	sum      float64            // total bits of all transitions
 	n        int
 	named    string        // the step that an alarm about the whole case named
-	usual    time.Duration // the sum of the medians of its gaps
+	usual    time.Duration // its usual duration: the sum of the median times between its steps
 	gaps     int           // number of its gaps that have a baseline
 	slow     float64       // sum of -ln P(T >= gap) over those gaps
 }
 
-// leastExpected is the minimum surprisal, in bits, at which a transition's expected step is recorded.
+// leastExpected is the surprisal, in bits, from which a transition is worth explaining. For such a transition, the step
+// that was expected instead is recorded.
 const leastExpected = 3
 
 // transition adds one transition to the totals.
@@ -49,18 +50,19 @@ func (s *surprise) transition(m *sequence.Model, before sequence.Context, step s
 	}
 }
 
-// Case scores are learned after the first judgeCases cases of a kind. Cases are tested once judgeNormal scores
-// have been learned.
+// The scores of a kind's first judgeCases cases are ignored, because the model knows too little by then. The next
+// judgeNormal scores establish what is normal. Only later cases are tested.
 const (
 	judgeCases  = 50
 	judgeNormal = 100
 )
 
-// oddCases is the number of unusual cases, among the last 32, that indicates a changed process. Unusual cases are
-// then learned too.
+// oddCases detects a changed process. If at least this many of the last 32 cases were unusual, unusual cases are
+// learned like normal ones.
 const oddCases = 10
 
-// oddID identifies an oddity: the respect in which a case is unusual. A kind tracks at most maxOdd of them.
+// oddID identifies what is unusual about a case: its duration, the number of times that one step occurred, or one
+// transition between steps. A kind tracks at most maxOdd such patterns.
 type oddID struct {
 	by             sequence.Channel
 	from, to, step string
@@ -87,7 +89,7 @@ type oddWay struct {
 	normal bool   // a user accepted it as normal
 }
 
-// oddTimes is the number of reports after which an oddity is learned as normal.
+// oddTimes is how many cases may show the same unusual pattern before it is learned as normal.
 const oddTimes = 20
 
 // judge compares an ended case with earlier ones on four scores: its most surprising transition, its most surprising
@@ -123,7 +125,7 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 		k.odd |= 1
 	}
 	if odd && bits.OnesCount32(k.odd) < oddCases && !a.adoptOdd(k, &x, c.named, at) {
-		if len(c.steps) < maxSteps { // otherwise its last steps were not kept
+		if len(c.steps) < maxSteps { // a longer case cannot be unlearned, because c.steps is truncated
 			k.model.UnlearnCase(c.steps)
 		}
 		return
@@ -192,7 +194,7 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 	p := least
 	a.whole.Note(at, p)
 	a.recordTest(Sequence, p)
-	if p > a.config.singles().Q { // the alarm threshold never exceeds Q
+	if p > a.config.singles().Q { // shortcut: the limit below never exceeds Q, the false discovery rate
 		return false
 	}
 	limit := a.whole.Share()
@@ -203,7 +205,7 @@ func (a *Analyzer) testCase(k *kind, c *openCase, x *sequence.CaseSurprise, at t
 		return false
 	}
 	if c.tied && (by == sequence.ByOrder || by == sequence.ByWhole) {
-		return true // equal timestamps make the order ambiguous
+		return true // unusual, but no alarm: steps with equal timestamps may only seem out of order
 	}
 	d := Deviation{
 		Entity: c.last.name(), Step: x.To, Channel: Sequence, At: at, From: c.from, To: c.at,

@@ -10,13 +10,13 @@ type gauge struct {
 	episode
 	records
 
-	worst   float64 // factor by which the last alarm's value would widen the range
+	worst   float64 // how extreme the last alarm's value was; see extent.widening
 	above   bool    // the last alarm was for a value above the range
 	outlier reading // the newest number outside the range
 
 	raised time.Time // time of the last alarm
 	side   int       // 1 if the newest number is above the range, -1 if below, otherwise 0
-	left   time.Time // when the values moved to the side of the range on which outlier lies
+	left   time.Time // when the values last left the range, or crossed to its other side
 }
 
 // noteSide records whether x, the value that was just tested, lies above, below or within the range e.
@@ -148,7 +148,7 @@ func (a *Analyzer) followLevel(w *watched, g *gauge, at time.Time, x float64) {
 		}
 	}
 	a.levelEnded(w, at, EndedNormal)
-	w.block, w.hour = average{}, average{} // they may hold numbers of the episode
+	w.block, w.hour = average{}, average{} // discard the partial means, which may include out-of-range values
 }
 
 // levelEnded ends the open episode of a series of numbers, if it has one.

@@ -26,14 +26,14 @@ const (
 type novelty struct {
 	begun  int
 	varied int       // cases that had a step while it was rare
-	steps  [][]reach // by symbol and occurrence
+	steps  [][]reach // steps[s][n-1] counts the cases that had step s at least n times
 }
 
 // reach counts the cases that had a step at least a certain number of times.
 type reach struct {
 	cases  int
 	since  time.Time // time of the first such case
-	begun  int       // novelty.begun at that time
+	begun  int       // number of cases of the kind that had begun by then
 	later  int       // number of such cases that began after that time
 	common bool
 	crowd  crowd
@@ -90,7 +90,7 @@ func (a *Analyzer) checkNovel(k *kind, c *openCase, o *Observation, own *series,
 	}
 	r := &counts[n-1]
 	usualHere := n == 1 && own.cases > 1 && float64(own.cases-1) >= novelShare*float64(c.siblings)
-	spread := r.later > oddTimes && float64(r.later) >= variedShare*float64(v.begun-r.begun) // the process has changed
+	spread := r.later > oddTimes && float64(r.later) >= variedShare*float64(v.begun-r.begun) // common in newer cases, so the process has changed
 	if spread || usualHere || c.overlapped || !v.isRare(counts, n) {
 		return
 	}

@@ -23,7 +23,7 @@ type Observation struct {
 	Latency time.Duration
 	// Least is a floor for Latency: shorter durations are rounded up to it.
 	Least time.Duration
-	Last  bool // the case has ended with this event
+	Last  bool // this event ends its case
 	// Open means that only an event with Last set ends the case. Until then, an idle case counts as waiting.
 	Open bool
 	// Hold marks an event that is not a step: it pauses the case until its next step.
@@ -111,7 +111,7 @@ type Reading struct {
 
 // Deviation is a detected anomaly. [Deviation.Finding] converts it to the form that is recorded and displayed.
 type Deviation struct {
-	Entity    string // "<kind>:*" when no single entity was known well enough
+	Entity    string // "<kind>:<id>", or "<kind>:*" for a deviation of a whole kind
 	Step      string
 	Channel   string // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing
 	Direction string
@@ -121,7 +121,7 @@ type Deviation struct {
 	Bits      float64 // -log2 p, used for ranking
 	P         float64
 	Limit     float64 // the alarm threshold for P at the time of detection
-	Bounded   bool    // it is an alarm, because P is within Limit; many late and missing events are not
+	Bounded   bool    // it is an alarm (P is within Limit); false for many late and missing events
 	Sensitive bool    // it counts as an alarm only for users who ask for higher sensitivity
 	N         float64
 	Entropy   float64
@@ -155,13 +155,13 @@ type Health struct {
 	Series     int     `json:"series"`
 	Cases      int     `json:"cases"`
 	Values     int     `json:"values"`     // tracked numeric series
-	Open       int     `json:"open"`       // open deviations of windows and episodes
+	Open       int     `json:"open"`       // lasting deviations that have not ended yet
 	Evicted    uint64  `json:"evicted"`    // evicted series, including numeric ones
 	CasesCut   uint64  `json:"casesCut"`   // evicted cases
 	Duplicates uint64  `json:"duplicates"` // events seen before
 	Skewed     uint64  `json:"skewed"`     // events from the future
 	Reordered  uint64  `json:"reordered"`  // events that arrived out of order
-	Unlearned  uint64  `json:"unlearned"`  // steps, contexts and kinds beyond the limits
+	Unlearned  uint64  `json:"unlearned"`  // steps, step sequences and kinds that were not learned because a size limit was reached
 	Tests      uint64  `json:"tests"`      // windows tested in the last day
 	Limit      float64 `json:"limit"`      // the p-value threshold for windows
 	Expected   float64 `json:"expected"`   // expected false alarms per day

@@ -39,9 +39,9 @@ type outcomes struct {
 
 	seen     mix    // every outcome, without decay
 	explicit bool   // set for a kind in which only the outcomes in wellEnded mean success
-	goodWord string // the outcome that counted as success in the failures field
+	goodWord string // the outcome that the counts in the failures field treat as success
 	failures streak
-	tainted  bool // the window overlaps an episode of failures, so it is neither tested nor learned
+	tainted  bool // the current window overlaps an alarm about consecutive failures, so it is neither tested nor learned
 }
 
 // mix counts outcomes by word.
@@ -98,7 +98,7 @@ func (m mix) bad(good string) (n float64) {
 // wellEnded is the set of outcomes that mean success.
 var wellEnded = map[string]bool{"succeeded": true, "success": true, "ok": true, "passed": true, "completed": true, "done": true, "met": true}
 
-// success stands for all the words of wellEnded.
+// success is the canonical name for any of the successful outcomes in wellEnded.
 const success = "succeeded"
 
 // failureStems lists substrings that mark an outcome or a step as a failure.
@@ -148,7 +148,7 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 		x.cases = append(x.cases, o.Case)
 	}
 	switch {
-	case o.Source == ownSource && all.entity == entropy.KindWorker: // skip workers: one broken batch fails repeatedly on any worker
+	case o.Source == ownSource && all.entity == entropy.KindWorker: // consecutive failures on a worker may just be a batch of broken jobs
 	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // this may be the entity's only run, so count it for the kind too
 		a.failure(o, all, kind)
 		fallthrough
@@ -363,7 +363,7 @@ func (x *outcomes) align(w mix) (counts, q []float64) {
 	return counts, q
 }
 
-// unit is the weight of one observation now.
+// unit returns the weight that the newest outcome has in x.base. Newer outcomes weigh more than older ones.
 func (x *outcomes) unit() float64 { return max(1, x.current) }
 
 func entropyOf(q []float64) (h float64) {

@@ -13,7 +13,7 @@ type sets struct {
 	pairs    map[[2]sequence.Symbol]uint32 // how often one step directly followed another, ignoring repeats
 	parallel map[sequence.Symbol]bool      // steps that come in either order
 	complete map[uint64]float32            // number of ended cases, by the hash of their steps (openCase.set)
-	members  map[string][]string           // by entity, all steps seen in its cases that have parallel steps
+	members  map[string][]string           // for each entity whose cases have parallel steps, every step seen in those cases
 	told     map[[2]string]*episode        // by entity and channel, the newest alarm about a parallel step
 	reopened int                           // cases with parallel steps that continued after they appeared to end
 	spans    baseline.Gaps                 // for each parallel step, the longer of its duration and the time since the case began

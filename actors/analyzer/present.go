@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Present returns the current explanation of an open episode of failures, lacking steps or unusual values. It returns
-// "" if the series has no such episode in the channel.
+// Present returns an up-to-date explanation of an ongoing alarm about consecutive failures, skipped or absent steps, or
+// unusual values. It returns "" if the entity's step has no such alarm in the given channel.
 func (a *Analyzer) Present(entity, step, channel string) string {
 	id := seriesOf(entity, step)
 	switch s, ok := a.series.Peek(id); {
@@ -53,7 +53,7 @@ func (a *Analyzer) absentWords(s *series) string {
 
 // distinct formats numbers with four digits, or as many as it takes to tell them apart.
 func distinct(numbers ...float64) []string {
-	const mostDigits = 15 // further ones are rounding errors
+	const mostDigits = 15 // further digits of a float64 show only rounding errors
 	words := make([]string, len(numbers))
 	for digits, alike := 4, true; alike && digits <= mostDigits; digits++ {
 		alike = false

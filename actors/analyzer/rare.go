@@ -16,8 +16,8 @@ const (
 	usualShare = 3 * rareShare
 )
 
-// wayID identifies a rare path through a process by a step and its number of occurrences in a case. The times field is
-// a minimum or, if fewer is set, the count with which the case ended.
+// wayID identifies a rare path through a process by how often one step occurs in a case. If fewer is false, the step
+// occurred at least as often as the times field says. If fewer is true, the case ended with exactly that count.
 type wayID struct {
 	step  sequence.Symbol
 	times int

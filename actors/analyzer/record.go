@@ -8,24 +8,25 @@ import (
 // records keeps the lowest and highest values of a series over the last weeks. New values join this range only after a
 // delay. Otherwise a gradual climb would keep widening the range and never stand out. The zero value is empty.
 type records struct {
-	now, old         extent // two generations that together form the range
+	now, old         extent // the recent and the older part of the range; old is dropped when now is full
 	filling, waiting extent // delayed values, not yet in the range
 	held             extent // values seen during the open alarm, kept out of the range
 
 	since   time.Time // start of the current run of out-of-range values; zero if the last value was in range
 	outside int       // length of that run
-	excess  float64   // sum of ln(widening) over that run
+	excess  float64   // how far that run is out of range: the sum of ln(extent.widening) over its values
 }
 
 // extent is the range of n values, the first of which was observed at since.
 type extent struct {
 	low, high, n   float64
 	since          time.Time
-	blocks, widths float64 // number of blocks merged into this extent, and the sum of their widths
+	blocks, widths float64 // number of blocks of values merged into this extent, and the sum of their high-low widths
 }
 
 const (
-	// An extent is full once it has recordValues values and covers recordSpan, the longest common seasonal period.
+	// records.now replaces records.old once it has recordValues values and covers recordSpan. That span is a week, the
+	// longest common seasonal period.
 	recordValues = 500
 	recordSpan   = 7 * 24 * time.Hour
 	// Before values join the range, they pass through two blocks: records.filling and records.waiting. A block has at

@@ -25,8 +25,8 @@ type runs struct {
 	left   int           // runs until limit is recomputed
 	long   tally         // counts the runs longer than limit
 	streak slowRuns
-	held   sketch.Histogram // the long runs of the open episode
-	worst  time.Duration    // the run that raised its last alarm
+	held   sketch.Histogram // durations of the long runs during the open alarm, kept out of the baseline
+	worst  time.Duration    // longest duration at the time of the last alarm
 }
 
 // slowRuns is a streak of unusually long runs. They join the baseline only after a normal run follows. Otherwise the
@@ -87,7 +87,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	}
 	r := s.runs
 	if s.deviating() && !r.isOpen() {
-		return // the window test has reported this already, and it must not be learned
+		return // an alarm about these durations is already open, so neither report nor learn this run
 	}
 	if a.outlasted(&r.episode, o.At) {
 		a.adopt(s, o.At)

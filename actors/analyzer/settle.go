@@ -34,7 +34,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	if k == nil {
 		return
 	}
-	if c.open { // it is only waiting, so there is nothing to judge yet
+	if c.open { // its source has not reported its end, so it is too early to judge it
 		if !c.wait.alarmed {
 			a.countUnended(c, 1)
 		}
@@ -66,7 +66,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 			k.refs[(c.place-1)%len(k.refs)] = c.ref()
 		}
 		return
-	case c.wait.stage == certain: // an overdue step is not a change of order
+	case c.wait.stage == certain: // it was cut short by a missing step, so keep it out of the test for a changed order
 		return
 	}
 	k.refs[k.ordered%len(k.refs)] = c.ref()

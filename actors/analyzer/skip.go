@@ -9,8 +9,8 @@ import (
 
 // The channels for a step that is missing from many consecutive cases.
 const (
-	Skipped = "skipped" // a later step comes without it
-	Absent  = "absent"  // cases end without it
+	Skipped = "skipped" // cases reach a later step without the missing one
+	Absent  = "absent"  // cases end without the missing step
 )
 
 // needs tracks which steps usually occur earlier in a case than the series' own step, to detect that one was skipped.
@@ -55,7 +55,7 @@ func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, s
 			}
 		case had:
 			n.pass(o.At)
-		case c.fanned && (overlaps || k.parallel[n.step] && k.parallel[step]): // it may still be running
+		case c.fanned && (overlaps || k.parallel[n.step] && k.parallel[step]): // the earlier step runs in parallel and may yet finish
 		case n.length == 0 || o.At.Sub(n.since) >= time.Duration(n.length)*apart:
 			n.fail(o.At)
 			if limit, yes := a.alarming(&n.tally, 3, o.At); yes && n.bad() <= n.n()/10 && !k.normal[n.step] {

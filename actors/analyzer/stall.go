@@ -15,11 +15,11 @@ const Stalled = "stalled"
 type stalls struct {
 	streak
 
-	counted time.Time     // when the newest wait of the streak began
-	limit   time.Duration // the longest usual wait, before the open episode
+	counted time.Time     // when the last case counted in the streak began to wait
+	limit   time.Duration // during an alarm, only a wait shorter than this counts toward recovery
 	adopted time.Time     // when slow cases last became normal
-	overdue int           // waits in the streak, including those too close together to count
-	unended float64       // the series' next.Unended() before the streak began
+	overdue int           // overdue cases in the streak, including those too close in time to be independent evidence
+	unended float64       // cases that had ended at this step before the streak; the count is restored afterwards
 }
 
 // apart is the minimum interval between events that count as independent evidence. Closer ones tend to share a
@@ -49,7 +49,7 @@ func (s *series) doubtful() float64 {
 func (a *Analyzer) wentOn(s *series, late bool, gap time.Duration, at time.Time) {
 	if s.stalls == nil {
 		if s.next.Continued() == 0 {
-			return // most entities have only one case
+			return // allocate nothing for the first case, because most entities never have a second
 		}
 		s.stalls = new(stalls)
 	}

@@ -10,8 +10,8 @@ import (
 const missedStarts = 3
 
 // starts detects a job that no longer begins new cases, by treating the first step of its cases as a recurring event.
-// Once a step has begun two cases, it counts at any position in a case, because any of several parallel steps may come
-// first. Entropy's own events are skipped, since its schedules have a recurring step of their own, "fired".
+// Any of several parallel steps may come first. So once a step has begun two cases, it counts as a start wherever it
+// occurs in a case. Entropy's own events are skipped, because its schedules already emit a recurring event, "fired".
 func (a *Analyzer) starts(o *Observation, c *openCase, own *series) {
 	if len(c.steps) == 0 && own.begun < 2 {
 		own.begun++

@@ -11,7 +11,7 @@ type tally struct {
 	good, starts, continued float32 // normal events, faults that began a streak, and faults that continued one
 	length                  int32   // length of the current streak, which is not learned yet
 	p                       float64 // probability of a streak that long
-	first                   int64   // the time of the oldest event that counts, in seconds since 1970
+	first                   int64   // start of the period that the counts cover, in seconds since 1970
 	since                   time.Time
 	all, before             census // exact counts of all events, and of those before the streak
 
@@ -19,7 +19,7 @@ type tally struct {
 	// because a mute resets length even if the faults continue.
 	row             int32 // faults since the last normal event
 	broken          bool  // the faults since t.began were not all consecutive
-	rowSince, began int64 // Unix times: the first fault in row, and rowSince when the streak started
+	rowSince, began int64 // Unix times of the first of the faults counted in row, and of the streak's first fault
 }
 
 // census counts events exactly, for use in explanations. A tally's other counts are unsuitable for that, because they
@@ -40,7 +40,7 @@ func (t *tally) count(fault bool, at time.Time) {
 }
 
 const (
-	// fewEvents is how many events a tally must have learned before it judges.
+	// fewEvents is how many events a tally must have learned before it can raise an alarm.
 	fewEvents = 10
 	// tallyMemory is the number of events at which all counts are halved.
 	tallyMemory = 4096

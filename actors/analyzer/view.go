@@ -18,7 +18,7 @@ import (
 type View struct {
 	Entity, Step string
 	N            float64   // effective sample size of the baseline
-	Tested       bool      // it has learned enough to be tested by itself
+	Tested       bool      // the series has enough history for its windows to be tested
 	Deviating    time.Time // when the open deviation began; zero if none
 	Channel      string    // channel of the open deviation
 	From, To     time.Time // bounds of the window
@@ -27,11 +27,11 @@ type View struct {
 	Result       detect.Result
 	Why          []string              // explanation; nil if the window is empty
 	Hours        []float64             // share of the events by hour of the week
-	Recent       []baseline.Summary    // the normal windows before, the newest last
+	Recent       []baseline.Summary    // summaries of earlier normal windows, oldest first
 	Next         *baseline.Expectation // gap until the case's next step; nil if unknown
 	Again        *baseline.Expectation // gap until the step recurs, for events without a case
 	Outcomes     map[string][2]float64 // by outcome: its baseline share and its count in the current window
-	Ended        float64               // sample size of the baseline shares
+	Ended        float64               // age-weighted number of outcomes behind the baseline shares in Outcomes
 	Trace        []sketch.Point        // its durations in milliseconds, or its values
 	TraceWidth   time.Duration         // time span of each point
 	Valued       bool                  // Trace holds values, not durations

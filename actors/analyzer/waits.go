@@ -14,12 +14,12 @@ type wait struct {
 	stage    stage
 	reported stage // the stage last reported, late or missing; idle if none
 	expect   baseline.Expectation
-	of       *openCase     // nil for a recurring series
+	of       *openCase     // the case that is waiting for its next step; nil for a recurring series
 	source   string        // the source whose clock applies
 	excused  time.Time     // when a mute or hold first postponed it; zero if none did
 	alarmed  bool          // the missing event raised an alarm
 	series   *series       // series of the preceding event
-	level    *series       // series that supplied expect: the entity's or its kind's
+	level    *series       // series whose past gaps set the deadline: the entity's own or the kind-wide one
 	by       *baseline.Due // set if the deadline comes from a calendar instead of gaps
 }
 

@@ -20,8 +20,8 @@ type series struct {
 	above *series                       // cached kind-wide series
 
 	base    baseline.Baseline
-	peers   *baseline.Baseline // for a kind: the baseline of its windows, which count each entity once
-	past    *baseline.Past     // nil: no window has closed
+	peers   *baseline.Baseline // kind-wide series only: the baseline for its windows, which take one duration per entity
+	past    *baseline.Past     // summaries of recent normal windows; nil if there are none
 	next    baseline.Gaps      // gaps until the case's next step
 	then    *branches          // the same gaps by successor; nil until there is one
 	self    baseline.Gaps      // gaps until the step recurs, for events without a case
@@ -56,16 +56,16 @@ type series struct {
 
 	runs     *runs     // nil until an event has a duration
 	outcomes *outcomes // nil until an event has an outcome
-	stalls   *stalls   // nil until two cases have continued from this step
-	needs    *needs    // nil until it has been in two cases
+	stalls   *stalls   // cases that are overdue after this step; nil until two cases have continued from it
+	needs    *needs    // the steps that usually precede this one; may be nil
 	members  *streak   // streak of cases that ended without this step; may be nil
 	goal     *goal     // usual final step of the cases that begin with this step; may be nil
-	begun    uint8     // cases that it was the first step of, up to 2
+	begun    uint8     // number of cases that began with this step, capped at 2
 	cases    int       // cases that had this step
 	inCase   bool      // it has been a step of a case
 
 	windows int // number of closed windows
-	within  int // number of the kind's last window that counted this series, starting at 1
+	within  int // the last kind-wide window to which this series added a duration, numbered from 1; 0 if none
 }
 
 // window is a batch of consecutive observations that are tested together.
@@ -75,10 +75,10 @@ type window struct {
 	n        int
 	cases    [3]string // example cases, from its slowest observations
 	slowest  [3]uint8
-	tainted  bool // it overlaps an episode of long runs and is not learned
+	tainted  bool // it overlaps an alarm about slow runs, so it must not be learned as normal
 }
 
-// cell counts one bucket in one hour of the week.
+// cell counts the observations that fall in one duration bucket and one hour of the week.
 type cell struct {
 	hour, bucket uint8
 	n            uint32
@@ -224,8 +224,8 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	s.pending, s.summary = &w, r.Summary
 }
 
-// slightlyFaster reports whether a step has only become faster by less than a third. That
-// needs no attention, unlike a step that ends much too soon.
+// slightlyFaster reports whether the only change is that a step takes less time, by under a third. That needs no
+// attention, unlike a step that ends much too soon.
 func slightlyFaster(r *detect.Result) bool {
 	return (r.Channel == detect.Location || r.Channel == detect.Shape && r.Is.P95 <= r.Was.P95) && r.Ratio < 1 && r.Ratio > 2.0/3
 }

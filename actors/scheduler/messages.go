@@ -82,14 +82,14 @@ func Concerns(before, after *entropy.Job) bool {
 		return !was || before.Priority() != after.Priority() || len(before.Excluded) != len(after.Excluded) || !before.EligibleAt.Equal(*after.EligibleAt)
 	case was && after.State != entropy.Assigned:
 		return true
-	case after.Granted() && !was: // it was canceled, held or reprioritized
+	case after.Granted() && !was: // a job in a worker's local queue was canceled, held or reprioritized
 		return true
-	case after.Spec.Nodes != nil && after.Lease != nil && savedSince(before, after): // it may now be restarted on more hosts
+	case after.Spec.Nodes != nil && after.Lease != nil && savedSince(before, after): // a new checkpoint allows a restart on more hosts
 		return true
 	case before != nil && before.Lease != nil:
 		return after.Lease == nil || after.Lease.AssignmentID != before.Lease.AssignmentID
 	}
-	return after.Lease != nil && after.State == entropy.Running // reattached
+	return after.Lease != nil && after.State == entropy.Running // a worker that reconnected got its lease back
 }
 
 // savedSince reports whether a job has a checkpoint that it did not have before.
@@ -110,7 +110,7 @@ type Claim struct {
 	Ahead       int  // number of additional jobs that the worker wants to prefetch
 	Grants      bool // the worker can queue jobs locally; see entropy.Grant
 	Wait        time.Duration
-	Idle        bool // the worker is not schedulable, so the claim only waits
+	Idle        bool // the worker may not get jobs, so the request only waits out its time
 }
 
 // Granted is the answer to a [Claim].
@@ -181,8 +181,8 @@ type (
 )
 
 const (
-	// answerTimeout is how long a claim that takes no more jobs waits for the chosen jobs to accept their leases. They
-	// may never answer if an actor has crashed or the journal is stuck.
+	// answerTimeout is how long a worker's request for jobs, once closed, still waits for the chosen jobs to accept
+	// their leases. They may never answer if an actor has crashed or the journal is stuck.
 	answerTimeout = 10 * time.Second
 	// reloadDelay and lookDelay prevent a tight retry loop while the journal is unreadable or full.
 	reloadDelay = time.Second

@@ -32,7 +32,7 @@ type Actor struct {
 	waiting []*claim            // claims that want more jobs and have no offer pending, in order of arrival
 	joint   map[uint64][]uint64 // for each offer to a multi-node job, the claims that it serves
 	last    uint64
-	noClaim uint64 // placeholder claim number for offers to prefetched jobs
+	noClaim uint64 // claim number used in offers to prefetched jobs, which belong to no claim
 	broken  error  // why the plan is not loaded
 
 	unanswered map[entropy.JobID]time.Duration // unanswered offers to prefetched jobs, with their age
@@ -217,7 +217,7 @@ func (a *Actor) match(c *es.Context) {
 	var served []*claim
 	a.waiting = slices.DeleteFunc(a.waiting, func(cl *claim) bool {
 		if !cl.reply.Waiting() {
-			delete(a.claims, cl.number) // it has no offers out, so nothing is lost
+			delete(a.claims, cl.number) // the caller has gone, and a waiting claim has no pending offers to undo
 			return true
 		}
 		if a.plan.Worthwhile(cl.Worker) {
@@ -265,14 +265,14 @@ func (a *Actor) send(c *es.Context, cl *claim, chosen []planner.Choice) {
 func (a *Actor) onAnswer(c *es.Context, m *Answer) {
 	if m.Claim == a.noClaim {
 		delete(a.unanswered, m.ID)
-		if m.Err != nil { // a success arrives as a Commit
+		if m.Err != nil { // only failures need handling; a Commit message reports a success
 			a.refused(c, m)
 			a.match(c)
 		}
 	}
 	cl := a.claims[m.Claim]
 	if cl == nil || !cl.offered[m.ID] {
-		return // the offer predates a crash or was abandoned; its ACK timeout releases the lease
+		return // the claim was abandoned or lost in a crash; any lease expires for lack of an ACK
 	}
 	delete(cl.offered, m.ID)
 	if m.Err == nil {
@@ -288,7 +288,7 @@ func (a *Actor) onAnswer(c *es.Context, m *Answer) {
 		a.finish(cl)
 		return
 	}
-	if !a.offer(c, cl) { // every offer was stale
+	if !a.offer(c, cl) { // all offers were refused and no other job fits, so keep waiting
 		a.waiting = append(a.waiting, cl)
 	}
 }

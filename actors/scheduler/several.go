@@ -44,7 +44,7 @@ func (a *Actor) ready() (ready []planner.Ready, claims map[entropy.WorkerID]*cla
 	for _, cl := range a.waiting {
 		if claims[cl.Worker] == nil && cl.reply.Waiting() {
 			claims[cl.Worker] = cl
-			ready = append(ready, planner.Ready{Worker: cl.Worker, Want: entropy.MaxMembers}) // slots may have become free since it asked
+			ready = append(ready, planner.Ready{Worker: cl.Worker, Want: entropy.MaxMembers}) // ignore cl.Want: more slots may be free by now
 		}
 	}
 	return ready, claims

@@ -27,7 +27,7 @@ const Young = 20
 type Baseline struct {
 	all     sketch.Histogram
 	slots   map[uint8]*sketch.Histogram
-	starts  sketch.Histogram // by hour of the week
+	starts  sketch.Histogram // weight of the events that started in each hour of the week
 	current float64          // the weight at the newest observation
 	decay   Decay
 }

@@ -15,7 +15,7 @@ type Calendar struct {
 const (
 	calendarRuns = 168              // 24 weeks of daily runs
 	minWindow    = 15 * time.Minute // minimum Due.Window
-	recentDays   = 56               // days of history that determine the due weekdays
+	recentDays   = 56               // days of history used to decide on which weekdays a run is due
 )
 
 // Add records a run.
@@ -30,8 +30,8 @@ func (c *Calendar) Add(at time.Time) {
 // Schedule holds the weekdays and local times at which a run is due, as inferred from a Calendar.
 type Schedule struct {
 	zone *time.Location
-	cut  int // the minute of the day that is farthest from all runs; days are counted from there
-	next int // 1 if runs are due after midnight, on the date that follows the cut
+	cut  int // minute of the day at which a "schedule day" begins, chosen to be farthest from all runs
+	next int // 1 if midnight lies between the start of a schedule day and its run; otherwise 0
 	days [7]dayTimes
 	slow float64 // 99th percentile of the delay after the weekday's median, in minutes
 	last int     // the day of the last run
@@ -41,7 +41,7 @@ type Schedule struct {
 // dayTimes holds the quantiles of one weekday's run times, in minutes after Schedule.cut.
 type dayTimes struct {
 	due           bool
-	pooled        bool // the quantiles cover all days, because this weekday has too few runs
+	pooled        bool // the quantiles come from the runs of all weekdays, because this one has too few
 	n             int
 	p10, p50, p90 float64
 }
@@ -167,7 +167,7 @@ type Due struct {
 	At      time.Time     // median
 	From    time.Time     // 10th percentile
 	To      time.Time     // 90th percentile
-	Until   time.Time     // the end of its window: after it a run is late
+	Until   time.Time     // the time after which the run is late
 	Window  time.Duration // time from At to Until: To minus From, but at least 15 minutes
 	N       int           // number of runs behind the estimate
 	Pooled  bool          // estimated from the runs of all weekdays

@@ -13,8 +13,8 @@ const HalfCount = 64
 // once both HalfLife has passed and HalfCount observations have arrived. The zero value is ready.
 type Decay struct {
 	origin   time.Time // time of the first observation
-	age      float64   // half-lives since origin that have taken effect
-	rescaled float64   // half-lives that were divided out of the weights
+	age      float64   // number of times that the weight has doubled since origin
+	rescaled float64   // how many of those doublings were divided out to keep the weights small
 	weight   float64   // weight of the newest observation
 }
 

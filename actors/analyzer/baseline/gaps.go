@@ -47,8 +47,8 @@ type pace struct {
 	count         float64 // scaled so that the newest event weighs 1
 }
 
-// add counts an event and returns its weight relative to the newest earlier event. No event weighs less than the
-// first.
+// add counts an event and returns its weight relative to the newest earlier event. An event dated before the first one
+// is weighted as if it had the same time as the first.
 func (p *pace) add(at time.Time) (ratio float64) {
 	if p.count == 0 {
 		p.first, p.newest = at.Unix(), at.Unix()
@@ -81,10 +81,10 @@ type Expectation struct {
 	Missing time.Duration `json:"missing"`
 	N       float64       `json:"n"`
 
-	periodic bool          // see Scheduled
+	periodic bool          // the event recurs at regular intervals; set by Scheduled
 	never    float64       // estimated fraction of gaps that never end
 	after    time.Duration // offset at which the distribution starts; set by Due.Expect
-	mix      []component   // set by Mix if there are several parts
+	mix      []component   // one distribution per possible next step, if there are several; set by Mix
 }
 
 // Least is the shortest delay that can count as late.

@@ -96,7 +96,7 @@ func (c *Calendar) moved(k int, zone *time.Location) (Move, bool) {
 		m.P *= float64(far+1+i) / float64(n+1+i)
 	}
 	by := math.Mod(quantileOf(times, 0.5)+dayMinutes, dayMinutes) - was
-	if math.Abs(by) > 0.75*dayMinutes { // a move of a few hours across midnight; any other move stays on the same date
+	if math.Abs(by) > 0.75*dayMinutes { // treat 23:00 to 01:00 as 2 hours later, not 22 hours earlier
 		by = math.Remainder(by, dayMinutes)
 	}
 	m.From, m.To = time.Unix(int64(60*was), 0).UTC(), time.Unix(int64(60*(was+by)), 0).UTC()

@@ -6,9 +6,9 @@ import "time"
 // counts only the hours in which the event usually occurs: a weekend adds nothing for a weekday job. The zero value
 // is ready to use.
 type Rhythm struct {
-	rate   [Hours]float32 // a mean over the last rhythmWeeks
+	rate   [Hours]float32 // events per hour, as a moving average over rhythmWeeks weeks
 	seen   [Hours]uint8   // number of times the hour was observed
-	missed [Hours]bool    // the hour's last occurrence fell in an anomalous absence
+	missed [Hours]bool    // last time, this hour had no events because of an anomaly such as an outage
 	off    [Hours]bool    // the hour is part of a pause that recurs
 	hour   time.Time      // start of the hour being counted
 	count  float32
@@ -19,7 +19,7 @@ type Rhythm struct {
 
 const (
 	rhythmWeeks = 6
-	// longestRhythm is the maximum number of hours that a loop visits individually.
+	// longestRhythm limits the cost of long intervals: Rhythm's methods step through at most this many hours.
 	longestRhythm = 4 * 7 * 24
 )
 

@@ -45,7 +45,7 @@ type Result struct {
 	P           float64          `json:"p"` // combined p-value: min(1, 4 min p)
 	N           float64          `json:"n"`
 	Entropy     float64          `json:"entropy"`         // the window's entropy, in bits
-	Normal      float64          `json:"baselineEntropy"` // bits
+	Normal      float64          `json:"baselineEntropy"` // the entropy expected from the baseline, in bits
 	Divergence  float64          `json:"jsd"`             // Jensen-Shannon, bits
 	Ratio       float64          `json:"ratio"`           // the window's median divided by the baseline's
 	Was, Is     Quantiles        `json:"-"`

@@ -54,7 +54,7 @@ const (
 	Chaos    = "chaos"    // Sigma is multiplied by Factor
 	Stuck    = "stuck"    // Sigma is divided by Factor
 	Tail     = "tail"     // a fraction Share of the cases takes Factor times as long
-	Late     = "late"     // like Tail, but labeled as individual late events
+	Late     = "late"     // same effect as Tail, but the events are labeled "late"
 	Missing  = "missing"  // a fraction Share of the cases stops before the step
 	Skip     = "skip"     // the case skips the step and continues
 	Incident = "incident" // all steps slow down, peaking at Factor midway, and a fraction Share of the cases ends early
@@ -67,8 +67,8 @@ var Kinds = []string{Drift, Chaos, Stuck, Tail, Late, Missing, Skip, Incident}
 type Overlay struct {
 	Kind   string        `json:"kind"`
 	Entity int           `json:"entity"` // the entity's number; -1 means all
-	Step   string        `json:"step"`   // empty: all but the first
-	From   time.Duration `json:"from"`   // after Start
+	Step   string        `json:"step"`   // the affected step; empty means all but the first
+	From   time.Duration `json:"from"`   // when the fault begins, as an offset from Config.Start
 	For    time.Duration `json:"for"`
 	Factor float64       `json:"factor"` // 0 means the default for Kind
 	Share  float64       `json:"share"`  // fraction of cases affected; 0 means the default for Kind, or all if it has none

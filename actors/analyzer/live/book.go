@@ -18,7 +18,7 @@ import (
 type book struct {
 	all   []*entropy.Deviation           // in ledger order
 	about map[*entropy.Deviation]subject // the tenant and job of each deviation that has a tenant
-	final map[string]string              // by deviation ID, the explanation as of its end
+	final map[string]string              // the final explanation of each ended deviation, by ID
 	mutes []entropy.EntropyMute
 	today today
 	rules map[string]*calendar.Recurrence // recurrence rules, by mute ID
@@ -91,7 +91,8 @@ func (b *book) apply(e *entropy.Event) {
 	}
 }
 
-// adopt marks a step's point-in-time deviations as adopted. The analyzer ends the lasting ones.
+// adopt marks a step's one-off deviations as accepted by a user. Lasting deviations are left to the analyzer, which
+// ends them itself.
 func (b *book) adopt(entity, step string, at time.Time) {
 	f := entropy.DeviationFilter{Entity: strings.TrimSuffix(entity, "*"), Step: step}
 	for _, d := range b.all {

@@ -14,7 +14,7 @@ const (
 	// backlogAge is the delay beyond which an event counts as old data (backlog) rather than as delivered in real time.
 	// The delay is measured from the event's timestamp to its receipt, or to the newest timestamp from its source.
 	backlogAge = 15 * time.Minute
-	// allowedYoung is the silence allowed for a source with little history.
+	// allowedYoung is how long a source may be silent while its usual gaps between events are not known yet.
 	allowedYoung = 15 * time.Minute
 	// allowedLeast is the minimum silence allowed for any source.
 	allowedLeast = time.Minute
@@ -38,14 +38,14 @@ type source struct {
 	system   string
 	own      bool      // the source is Entropy itself, which is never reported silent
 	top      time.Time // time of its newest event
-	late     time.Time // time of the last event that was over backlogAge older than top
+	late     time.Time // timestamp of its last backlog event: one more than backlogAge older than its newest
 	disorder time.Duration
 	lag      time.Duration
 	current  bool      // it delivers events in real time
-	heard    time.Time // like spoke, but moved up to the analyzer's last restart
+	heard    time.Time // start of its silence: its last event's receipt, or the analyzer's restart if later
 	spoke    time.Time // when its last event was received
 	first    time.Time
-	held     time.Time // the wall clock does not advance it before this time
+	held     time.Time // until this time, the source may be reconnecting, so its clock ignores the wall clock
 	silences pauses    // gaps between receipt times
 	holes    pauses    // gaps between event times
 	silent   bool
@@ -57,7 +57,7 @@ type pauses struct {
 	gaps    baseline.Gaps
 	longest [24]longest // indexed by the hour of the day in which the gap began
 
-	cached      time.Duration // cached result of allowed for the newest event
+	cached      time.Duration // cached result of pauses.allowed; valid while cachedAt equals last
 	cachedKnown bool
 	cachedAt    time.Time
 }

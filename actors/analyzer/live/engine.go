@@ -30,10 +30,10 @@ type engine struct {
 	book    book
 
 	episodes  episodes
-	replaying bool            // the events were judged before, so nothing is recorded
+	replaying bool            // the events were already analyzed earlier, so no findings are recorded
 	recalling bool            // the current event comes from a Historian, not from a ledger row
 	fragment  bool            // the history may lack other steps of the event's case
-	foreign   map[string]bool // event IDs from ledgers that this one replaced; true once learned
+	foreign   map[string]bool // IDs of archived events from earlier ledgers; the value is true once the event is learned
 
 	reader   skim.Reader
 	event    entropy.Event          // the current row's event; reused
@@ -137,7 +137,7 @@ const (
 // observe advances the source's clock to an observation, then passes the observation to the analyzer.
 func (e *engine) observe(o *analyzer.Observation, system, cause string) {
 	if o.At.After(e.received.Add(e.skew)) {
-		e.skewed++ // the timestamp must not advance the source's clock either
+		e.skewed++ // drop it here, so that its future timestamp cannot advance the source's clock
 		return
 	}
 	o.Entity, o.Step, o.Case, o.Outcome = shortenName(o.Entity), shortenName(o.Step), shortenName(o.Case), shortenName(o.Outcome)
@@ -150,7 +150,7 @@ func (e *engine) observe(o *analyzer.Observation, system, cause string) {
 	if o.Source, hole = s.receive(o.At, e.received); o.Source != s.system {
 		e.analyzer.AdvanceSource(o.Source, s.late)
 	} else {
-		if hole > 0 { // advance to the start of the outage, then skip it
+		if hole > 0 { // the source was down: advance to the start of the outage, then postpone its deadlines
 			e.analyzer.AdvanceSource(o.Source, s.top.Add(-hole-s.disorder))
 			e.analyzer.Excuse(o.Source, hole)
 		}
@@ -300,7 +300,7 @@ func (e *engine) collect(cause string) {
 	for _, x := range e.analyzer.Ended() {
 		e.closed(&x)
 		if x.How == analyzer.EndedNormal && x.Case == "" && e.mapper.SharedSince(x.Entity, x.From) {
-			x.How = analyzer.EndedGivenUp // one tenant's good runs do not show that another's have recovered
+			x.How = analyzer.EndedGivenUp // tenants share this job name, so the good runs may be another tenant's
 		}
 		v, err := recoveredEvent(&x)
 		e.emit(v, err)

@@ -18,15 +18,15 @@ type episodeKey struct{ entity, step, channel string }
 // example from before a restart. A rebuilt analyzer has learned from a different set of past events. It may therefore
 // give a fault a different start time, find a new one, or fail to find an old one again.
 type episodes struct {
-	found     map[episodeKey]analyzer.Deviation // open in the detector, during the replay
-	inherited map[episodeKey]*inherited         // open in the ledger, after the replay
+	found     map[episodeKey]analyzer.Deviation // during the replay: the faults that the analyzer currently considers ongoing
+	inherited map[episodeKey]*inherited         // after the replay: the alarms that an earlier engine left open in the ledger
 	waits     waits
 }
 
 // inherited is an alarm that an earlier engine raised, and that was still open when this engine finished its replay.
 type inherited struct {
 	alarm   *entropy.Deviation
-	claimed bool      // the detector has the same fault open
+	claimed bool      // this engine's analyzer has found the same fault
 	expires time.Time // when it ends if the detector does not find it again
 }
 
@@ -60,7 +60,7 @@ func (e *engine) opened(d *analyzer.Deviation) bool {
 	}
 	claimed := h.claimed
 	h.claimed, d.From = true, h.alarm.Window.From
-	return claimed // a second finding of an open episode is an escalation
+	return claimed // the first finding only repeats the inherited alarm; a later one means that it got worse
 }
 
 // closed records the end of a finding. If an earlier engine raised the alarm, closed sets x.From to the start time that

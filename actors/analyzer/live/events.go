@@ -43,7 +43,7 @@ func deviationKey(entity, step, channel, id string, from time.Time, repeats int)
 	if id != "" {
 		key += "/" + id
 	}
-	if channel != analyzer.Late && channel != analyzer.Missing && repeats > 0 { // must differ from the key of the retracted or escalated finding
+	if channel != analyzer.Late && channel != analyzer.Missing && repeats > 0 { // a repeated report needs its own key
 		key += fmt.Sprint("/", repeats)
 	}
 	return fmt.Sprintf("dev:%s:%s:%s", key, channel, from.UTC().Format(time.RFC3339Nano))
@@ -59,7 +59,7 @@ func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Ev
 	found.Muted = muted
 	key := deviationKey(d.Entity, d.Step, d.Channel, d.Case(), d.From, d.Repeats)
 	if d.Channel == analyzer.Missing && d.Bounded && d.Expected != nil && d.To.Sub(d.From) > d.Expected.Missing {
-		key += ":bounded" // it was already reported as missing, before it became an alarm
+		key += ":bounded" // differ from the key of the earlier "missing" report, which was not an alarm
 	}
 	if d.Channel == analyzer.Value && !d.Sensitive {
 		key += valueEpisode

@@ -23,10 +23,11 @@ type Archive interface {
 	Problem() string
 }
 
-// past holds the history entries that an engine learns during a rebuild, before or interleaved with the replayed ledger rows.
+// past holds old events (see [Historian]) that an engine has yet to learn while it is rebuilt. They are merged, in
+// order, with the recent ledger rows that it replays.
 type past struct {
 	local   []remembered // entries from this ledger, sorted by row
-	foreign []remembered // entries from ledgers that this one replaced, in their original order
+	foreign []remembered // archived entries from earlier ledgers, in their original order
 }
 
 // remembered is an event from a [Historian]. The fragment field is set if the history may lack other steps of the

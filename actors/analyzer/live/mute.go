@@ -30,7 +30,7 @@ func (b *book) mute(raw json.RawMessage) {
 	if b.mutes = append(b.mutes, m); m.Repeat != entropy.MuteRule {
 		return
 	}
-	if r, err := calendar.NewRecurrence(&m); err == nil { // it was checked before it was recorded
+	if r, err := calendar.NewRecurrence(&m); err == nil { // cannot fail: Watcher.Mute validated the rule
 		if b.rules == nil {
 			b.rules = make(map[string]*calendar.Recurrence)
 		}
@@ -57,7 +57,7 @@ func (b *book) near(at time.Time) []entropy.EntropyMute {
 				continue
 			}
 			wide := m
-			wide.From = m.From.Add(-3 * day) // the day itself, and room for leap days and summer time
+			wide.From = m.From.Add(-3 * day) // include mutes that begin later that day, with slack for leap days and daylight saving
 			if wide.Covers(m.Entity, m.Step, from) {
 				b.today.mutes = append(b.today.mutes, m)
 			}

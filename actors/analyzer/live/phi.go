@@ -37,7 +37,7 @@ func (a amount) phi() float64 { return a.bits / max(1, a.events) }
 
 // slot is a minute or an hour.
 type slot struct {
-	number int64 // since 1970
+	number int64 // minutes or hours since 1970
 	all    amount
 	kinds  []kindAmount
 }

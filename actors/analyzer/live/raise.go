@@ -13,8 +13,8 @@ import (
 type subject struct {
 	tenant string
 	job    string // the number and name of a stuck job
-	// series is a second entity under which filters and mutes match the alarm, with the step "attempt". It is the
-	// worker, or the group of jobs with the same name. It is set only for alarms from package peers.
+	// series is an alias for an alarm from package peers. Filters and mutes that name this entity and the step
+	// "attempt" match the alarm too. The entity is the worker, or the group of all jobs with the same name.
 	series string
 }
 

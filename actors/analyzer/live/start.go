@@ -12,8 +12,8 @@ import (
 
 // pace limits the work done before the analyzer goes live. Tests change it.
 type pace struct {
-	quick   uint64        // up to this many recent rows are replayed in full first
-	tail    uint64        // if there are more, only this many are replayed first
+	quick   uint64        // if there are at most this many recent rows, all are replayed before going live
+	tail    uint64        // otherwise only this many are, and a full replay follows in the background
 	archive time.Duration // how long to wait for the archive's history
 }
 

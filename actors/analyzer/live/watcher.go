@@ -28,14 +28,14 @@ type Watcher struct {
 	loggedAt    time.Time // when progress was logged last
 	live        bool      // the watcher has caught up with the ledger since it started
 	problem     string
-	offline     bool // its caller owns the engine: there is no Run
+	offline     bool // the watcher belongs to an Offline, so queries run on the caller's goroutine
 	pages       reader
 
 	pace       pace
 	learning   sync.WaitGroup
 	engines    chan rebuilt           // carries rebuilt engines from the learn goroutine to Run
 	replayed   atomic.Uint64          // the row that learn has reached
-	unarchived atomic.Pointer[string] // see MissingHistory
+	unarchived atomic.Pointer[string] // why the archive's history has not been learned yet; nil if there is no problem
 	archived   bool                   // the engine has learned the archive's history
 
 	mu    sync.Mutex
@@ -213,7 +213,7 @@ func (w *Watcher) flush(ctx context.Context, idle bool) {
 		return
 	}
 	if row := w.engine.row; row > w.savedCursor && (idle || row >= w.savedCursor+100*pageRows) {
-		if w.conf.Ledger.SetCursor(ctx, CursorName, row) == nil { // a failure is harmless: repeated findings are deduplicated
+		if w.conf.Ledger.SetCursor(ctx, CursorName, row) == nil { // if this fails, a restart repeats findings, and the ledger drops the duplicates
 			w.savedCursor = row
 		}
 	}

@@ -26,8 +26,8 @@ import (
 // Entity kinds that occur in observations but not in the journal.
 const (
 	Jobs     = "jobs"     // all jobs with the same name
-	Queue    = "queue"    //
-	Executor = "executor" //
+	Queue    = "queue"    // a named job queue
+	Executor = "executor" // a program that carries out actions
 )
 
 // Attempt is the step that records attempt outcomes.
@@ -46,11 +46,11 @@ type Mapper struct {
 	last    names     // the most recently used names, reused to save allocations
 
 	ended    boundedMap[*job]
-	failedOn boundedMap[string] // the worker's entity ID, by assignment
-	owners   boundedMap[*owner] // by name
+	failedOn boundedMap[string] // entity ID of the worker that ran each unsuccessful attempt, by assignment ID
+	owners   boundedMap[*owner] // the tenant that last used each job name
 
 	runs     boundedMap[int] // number of consecutive short jobs, by name
-	underWay []*job          // assigned jobs with job.deferred set; stale entries are removed lazily
+	underWay []*job          // assigned jobs whose steps are held back (job.deferred); stale entries are removed lazily
 	source   string          // source system of the jobs in underWay
 }
 
@@ -156,7 +156,7 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	j.learn(&attrs, &m.last)
 	m.noteOwner(j, e.TS)
 	all = m.followRun(all, j, e, &attrs)
-	if e.Type == entropy.JobReleased && attrs.Cause == entropy.CauseReturned { // its case is paused until the next start
+	if e.Type == entropy.JobReleased && attrs.Cause == entropy.CauseReturned { // the worker gave the job back unstarted, which is not a step
 		j.returned, j.pending = true, time.Time{}
 		return all
 	}
@@ -175,7 +175,7 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	}
 	last := terminal[e.Type]
 	if e.Type == entropy.JobAssigned && m.freed.After(j.pending) {
-		j.pending = time.Time{} // a wait for a slot reflects load, not a fault
+		j.pending = time.Time{} // it waited for a slot to become free, which is no fault, so do not measure the wait
 	}
 	if j.attempt != nil && j.running && (last || leavesSlot[e.Type]) {
 		if m.freed = e.TS; e.Type != entropy.JobSucceeded {
@@ -195,7 +195,7 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	return all
 }
 
-// crowded reports whether more than one job is open.
+// crowded reports whether more than one unfinished job is being tracked.
 func (m *Mapper) crowded() bool { return len(m.jobs.now)+len(m.jobs.old) > 1 }
 
 // waitsItsTurn reports whether an event leaves a job queued behind others, so that it cannot be late.

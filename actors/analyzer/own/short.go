@@ -13,8 +13,9 @@ import (
 // deferred: its steps are held back, and the analyzer sees only the end of its attempt. If the job does anything
 // unusual, the held-back steps are passed on after all.
 
-// shortRun is the number of consecutive quick successes after which jobs of that name are deferred. An unusual job
-// resets the count, so deferring inflates the learned rate of unusual jobs by at most 1/shortRun.
+// shortRun is the number of consecutive quick successes after which the steps of jobs with that name are held back. The
+// analyzer then misses many normal jobs and overestimates the share of unusual ones. The error is at most 1/shortRun,
+// because every unusual job resets the count.
 const shortRun = 500
 
 // routine reports whether e is a normal next event for a short job.

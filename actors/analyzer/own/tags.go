@@ -16,7 +16,7 @@ const maxEnded = 4096
 type owner struct {
 	tenant string
 	used   time.Time
-	shared time.Time // the last event of another tenant's job
+	shared time.Time // when a different tenant last used the name
 	mixed  bool      // two known tenants have used it
 }
 

@@ -53,13 +53,13 @@ func (e *Engine) followAction(ev *entropy.Event) {
 		var request struct {
 			Attrs entropy.ActionSpec `json:"attrs"`
 		}
-		_ = json.Unmarshal(at.Request, &request) // a request in another format affects no known entity
+		_ = json.Unmarshal(at.Request, &request) // on error the arguments stay empty, so they name no job or worker
 		e.acts.Put(a.id, a)
 		e.touchAll(a, at.Target, ev.CorrelationID, request.Attrs.Args)
 	}
 	a.asked = true
 	if a.state.Terminal() {
-		return // late evidence or a duplicate
+		return // the action has ended, so this event is a late report or a duplicate
 	}
 	if at.State != "" {
 		a.state = at.State
@@ -90,7 +90,7 @@ func (e *Engine) decided(s *entropy.Suggestion, t time.Time) {
 	e.touch(a, "e:"+s.Entity)
 }
 
-// treatedBy returns the subject of the deviation that a suggestion addresses.
+// treatedBy returns the key of the deviation that a suggestion is meant to fix.
 func treatedBy(s *entropy.Suggestion) subject {
 	return subject{s.Entity, s.Step, s.Channel, caseOf(s.CorrelationID)}
 }
@@ -118,7 +118,7 @@ func (e *Engine) touchArgs(a *act, args json.RawMessage) {
 		NewJobID string `json:"new_job_id"`
 		WorkerID string `json:"worker_id"`
 	}
-	_ = json.Unmarshal(args, &of) // arguments in another format affect no known entity
+	_ = json.Unmarshal(args, &of) // on error, assume that the arguments name no job or worker
 	for _, id := range []string{of.JobID, of.NewJobID} {
 		if id != "" {
 			e.touch(a, "e:job:"+id)
@@ -174,7 +174,9 @@ func (a *act) inEffect(t time.Time, effect time.Duration) bool {
 // there is no time limit.
 func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
 	if entropy.IsPeerChannel(d.Channel) {
-		return false // package peers has its own evidence, and an action for one tenant must not hide another's alarm
+		// Alarms from package peers never count as side effects. Each rests on one tenant's jobs, and an action taken
+		// for one tenant must not hide another tenant's alarm.
+		return false
 	}
 	for _, a := range e.touched["e:"+d.event.EntityID] {
 		if a.own() && a.inEffect(t, e.set.Effect) {

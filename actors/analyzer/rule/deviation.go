@@ -89,7 +89,7 @@ func (d *deviation) subject() subject {
 type spell struct {
 	subject
 	began, last, ended time.Time
-	treated            *act     // nil if no action was requested
+	treated            *act     // the first action requested to fix it; nil if none
 	causes             []string // IDs of the deviation events whose suggestions expire when the spell ends
 }
 

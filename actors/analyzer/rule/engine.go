@@ -21,8 +21,8 @@ const (
 	maxActs        = 10_000
 	maxEnded       = 5_000  // deviations that have ended
 	maxWindow      = 10_000 // recent rule firings, kept for the rate limits
-	maxVerdicts    = 1_000  // per rule, command and kind
-	maxPeriods     = 100    // action storms kept, and demotions kept per harmKey
+	maxVerdicts    = 1_000  // evaluated actions kept per rule, command and entity kind
+	maxPeriods     = 100    // past bursts of actions kept; also the demotions kept per rule, command and kind
 )
 
 // staleSpell is how long a deviation is tracked without a new report. By then the analyzer has adopted it as normal.
@@ -45,7 +45,7 @@ type Engine struct {
 	counts   map[string]*count
 
 	spells *lru.Map[subject, *spell]
-	openOf map[string]map[string]int // how many are open, by entity and channel
+	openOf map[string]map[string]int // number of open deviations, by entity and channel
 	trails *lru.Map[string, *trail]
 	ended  []*spell
 
@@ -58,7 +58,7 @@ type Engine struct {
 	unjudged   []*act
 
 	storms []period
-	wanted time.Time // when a rule last tried to act while the storm guard blocked actions
+	wanted time.Time // when a rule last tried to act while actions were blocked after a burst; see Storm
 
 	harm    map[harmKey]*harm
 	verdict bool // an action was evaluated since the last check for harmful rules

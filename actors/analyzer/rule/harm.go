@@ -41,8 +41,9 @@ const (
 	same   = "same"
 )
 
-// harmful is the strength of evidence (the e-value from the function evidence) at which a rule is demoted, so that its
-// actions need approval. By Ville's inequality, at most one harmless rule in ten ever reaches it, however often it is tested.
+// harmful is the threshold at which a rule is demoted, so that its actions need approval. It applies to the result of
+// evidence(), an e-value. By Ville's inequality, at most one harmless rule in ten ever reaches it, however often it is
+// tested.
 const harmful = 10
 
 // judgedAttrs holds the attributes of an entropy.rule.judged event: the total bits of the entity's deviations in the

@@ -17,7 +17,7 @@ type machine struct {
 	key     machineKey
 	since   time.Time
 	until   time.Time // end of the cooldown; zero while pending
-	due     time.Time // when it fires unless the entity recovers; zero if it counts matches instead
+	due     time.Time // when the rule fires unless the entity recovers first; zero if Rule.Hold is not set
 	last    time.Time
 	matches int
 	first   *deviation // the deviation that must last for Rule.Hold
@@ -85,7 +85,7 @@ func (e *Engine) fireDue(t time.Time, live bool) (orders []Order) {
 
 // hold schedules a machine for fireDue.
 func (e *Engine) hold(m *machine) {
-	if len(e.holding) > 2*maxMachines { // at least half have been evicted
+	if len(e.holding) > 2*maxMachines { // at least half of the entries are for evicted machines, so drop those
 		e.holding = slices.DeleteFunc(e.holding, func(m *machine) bool {
 			now, ok := e.machines.Peek(m.key)
 			return !ok || now != m

@@ -7,9 +7,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// namesPeerChannel matches a condition that names the channel "failing", "slow", "fast" or "stuck", as in channel == "slow" or
-// channel in ["slow"]. A rule with such a condition is called a remedy, and only remedies see the deviations from package
-// peers. Those deviations rest on the jobs of a single tenant, so a general rule for worker anomalies must not act on them.
+// namesPeerChannel matches a rule condition that names the channel "failing", "slow", "fast" or "stuck", as in channel
+// == "slow" or channel in ["slow"]. Those deviations come from package peers, which compares workers and jobs with each
+// other. Each rests on the jobs of a single tenant, so a general rule for worker anomalies must not act on it. Only
+// rules that name such a channel (called remedies) receive them.
 var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` +
 	entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelFast + "|" + entropy.ChannelStuck + `)["']`)
 

@@ -21,7 +21,7 @@ const (
 type Set struct {
 	Zone           *time.Location // time zone for hours and weekdays; UTC by default
 	Storm          Storm
-	Effect         time.Duration // how long after an action deviations count as its side effects
+	Effect         time.Duration // for this long after an action, deviations count as its side effects
 	EntityCooldown time.Duration // minimum time between actions on one entity, across all rules
 	Judge          time.Duration // length of the windows compared before and after an action
 	MaxAge         time.Duration // maximum age, on receipt, of a deviation that rules act on; 0 means no limit
@@ -70,7 +70,7 @@ type Rule struct {
 	Do         Do
 
 	when   *condition
-	remedy bool // the condition names a channel of package peers; see remedy.go
+	remedy bool // the rule is for failing, slow or fast workers, or stuck jobs; see remedy.go
 }
 
 // Do is the template for a rule's action.

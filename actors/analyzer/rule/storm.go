@@ -27,7 +27,7 @@ type stormAttrs struct {
 	Why    string           `json:"why"`
 }
 
-// stormAt reports whether a storm was on at t.
+// stormAt reports whether, at t, rules were barred from acting because they had requested too many actions.
 func (e *Engine) stormAt(t time.Time) bool {
 	return slices.ContainsFunc(e.storms, func(p period) bool { return !t.Before(p.from) && (p.until.IsZero() || t.Before(p.until)) })
 }

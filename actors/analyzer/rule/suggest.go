@@ -237,7 +237,7 @@ func (e *Engine) Unasked(t time.Time) (orders []Order) {
 			old = append(old, s)
 			continue
 		}
-		orders = append(orders, Order{Event: suggestionEvent(s), Ask: s}) // the event is a harmless duplicate
+		orders = append(orders, Order{Event: suggestionEvent(s), Ask: s}) // the event is already recorded, so the ledger will skip it
 	}
 	for _, s := range old {
 		orders = append(orders, e.answer(entropy.SuggestionRefusedType, s, "", "the control plane stopped before its action was asked for, and was away too long", t))

@@ -62,7 +62,7 @@ func (k worthKey) worth(spells []*spell, untreated []float64) entropy.WorthRepor
 			}
 		}
 		if len(rest) == 0 {
-			continue // no untreated deviation lasted this long
+			continue // nothing to compare with: no deviation without an action lasted this long
 		}
 		compared++
 		if s.ended.Sub(s.treated.since).Seconds() < stat.Median(rest) {

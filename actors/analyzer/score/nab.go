@@ -39,7 +39,7 @@ func Probation(n int) int { return int(min(math.Floor(0.15*float64(n)), 750)) }
 type row struct {
 	score  float64 // the detector's anomaly score
 	worth  float64 // weighted reward or penalty for flagging the row
-	window int     // 0 outside of any window, else a number that is unique in the set
+	window int     // number of the labeled anomaly window that contains the row, unique across series; 0 if none
 }
 
 // NABResult is the outcome of one threshold on one profile.

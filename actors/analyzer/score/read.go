@@ -43,7 +43,7 @@ const maxCases = 10_000_000
 // the file, each event named by its concept:name.
 func ReadXES(r io.Reader) ([]Case, error) {
 	d := xml.NewDecoder(textfile.LimitXML(r))
-	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the caller has decoded it
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the caller has already converted the input to UTF-8
 	if err := openLog(d); err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func attribute(e xml.StartElement, key string) string {
 // It also reads the CSV format of the published HDFS traces, whose Features column lists the steps.
 func ReadSequences(r io.Reader) ([]Case, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
-	head, _ := in.Peek(4096) // a shorter file has less
+	head, _ := in.Peek(4096) // the error for a file under 4096 bytes is harmless
 	first, _, _ := bytes.Cut(head, []byte("\n"))
 	if names := strings.Split(string(first), ","); slices.Contains(names, "Features") {
 		return readTraces(in)

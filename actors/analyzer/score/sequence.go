@@ -14,10 +14,10 @@ type Verdict struct {
 
 // SequenceResult holds a detector's accuracy on a set of cases.
 type SequenceResult struct {
-	Frozen    Rates   `json:"frozen"`    // at the limit that was learned from normal cases alone
-	Best      Rates   `json:"best"`      // at the best threshold for these cases, as in several published scores
+	Frozen    Rates   `json:"frozen"`    // accuracy at the threshold that was learned from normal cases alone
+	Best      Rates   `json:"best"`      // accuracy at the best threshold in hindsight, which several publications report
 	BestLimit float64 `json:"bestLimit"` // that threshold, in bits above the learned one
-	FalseRate float64 `json:"falseRate"` // share of the normal cases called abnormal at the frozen limit
+	FalseRate float64 `json:"falseRate"` // share of the normal cases that the learned threshold flags as abnormal
 }
 
 // Sequences scores verdicts by precision, recall and F1 over cases.

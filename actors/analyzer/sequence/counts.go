@@ -58,7 +58,7 @@ func (c *Counts) Came(s Symbol, n int) (share float64) {
 	}
 	before := c.begun - 1
 	if b > 1 {
-		before = float64(t.reached[b-1]) - 1 // without this one
+		before = float64(t.reached[b-1]) - 1 // exclude the current case
 	}
 	share = (float64(t.reached[b]) + 0.5) / (max(0, before) + 1)
 	t.reached[b]++

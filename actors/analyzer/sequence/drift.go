@@ -50,7 +50,7 @@ type Shift struct {
 	Then  string  `json:"then"`
 	Was   float64 `json:"was"` // P(Then | After) before the change
 	Is    float64 `json:"is"`  // P(Then | After) after the change
-	G     float64 `json:"g"`   // its part of the statistic
+	G     float64 `json:"g"`   // its contribution to the G statistic
 }
 
 // Drift detects changes in a stream of cases, one case at a time. It keeps only the last two windows of cases. Every
@@ -236,12 +236,13 @@ func (d *Drift) deviation() (z, bits float64) {
 
 const fewPermutations = 20
 
-// contrast holds the counts needed to compute G for any split of the cases into two windows.
+// contrast compares two windows (groups of cases) by how often each step directly follows each other step. It holds the
+// counts needed to compute the G statistic for any split of the cases into two windows.
 type contrast struct {
 	drift           *Drift
-	pooled          []float64 // count of each pair, over both windows
-	both            []float64 // transitions out of each step, over both windows
-	first, firstOut []float64 // like pooled and both, for the first window only
+	pooled          []float64 // count of each transition in both windows together, by transition ID
+	both            []float64 // count of all transitions that leave a step in both windows together, by symbol
+	first, firstOut []float64 // the same two counts for the first window alone
 }
 
 func newContrast(d *Drift) *contrast {
@@ -257,8 +258,9 @@ func newContrast(d *Drift) *contrast {
 	return t
 }
 
-// arrange counts the transitions of the first window as if it held the cases whose indexes are in the first half of the
-// given permutation.
+// arrange splits the cases into two new windows, for one round of the permutation test. The order argument is a
+// shuffled list of case indexes, and its first half becomes the first window. Only t.first needs recounting, because
+// the second window's counts are the totals minus t.first.
 func (t *contrast) arrange(order []int) {
 	clear(t.first)
 	for _, i := range order[:t.drift.config.Window] {
@@ -268,7 +270,7 @@ func (t *contrast) arrange(order []int) {
 	}
 }
 
-// g returns the statistic of the first window against the second.
+// g returns the G statistic, which measures how much the transition counts of the two windows differ.
 func (t *contrast) g() float64 {
 	clear(t.firstOut)
 	for id, pair := range t.drift.pairs {
@@ -281,7 +283,7 @@ func (t *contrast) g() float64 {
 	return g
 }
 
-// part returns what one pair adds to the statistic.
+// part returns the contribution of one transition to the G statistic.
 func (t *contrast) part(id int) float64 {
 	step := t.drift.pairs[id][0]
 	all, one := t.both[step], t.firstOut[step]

@@ -146,7 +146,7 @@ func (c Context) key(d int) uint64 {
 
 // Probability returns P(next | context).
 func (m *Model) Probability(c Context, next Symbol) float64 {
-	p := 1 / float64(len(m.names)+2) // every step, the end, and one never seen
+	p := 1 / float64(len(m.names)+2) // start uniform over the known steps, the end of the case, and one unknown step
 	for d := 0; d <= m.config.Order; d++ {
 		s := m.contexts[c.key(d)]
 		if s == nil {

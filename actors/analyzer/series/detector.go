@@ -8,12 +8,12 @@ import (
 // A view is one way to measure how unusual a value is. Each view computes a residual, which is compared with that
 // view's earlier residuals.
 const (
-	level    = iota // distance from the slow mean
+	level    = iota // distance from the long-term mean
 	jump            // distance from the previous value
 	season          // distance from the usual value at this time of day
 	unrest          // recent volatility relative to usual volatility
-	shift           // the distance of the fast mean from the slow one
-	relative        // distance from the slow mean, in units of the usual volatility
+	shift           // distance of the short-term mean from the long-term mean
+	relative        // distance from the long-term mean, in units of the usual volatility
 	habit           // moving average of the season residual
 	views
 )
@@ -46,8 +46,8 @@ type Reading struct {
 	Limit float64 `json:"limit"` // alarm threshold for Bits
 	Alarm bool    `json:"alarm"`
 	View  string  `json:"view"`  // the view with the highest surprisal for this value
-	Usual float64 `json:"usual"` // the slow mean before the value
-	N     int     `json:"n"`     // values before it
+	Usual float64 `json:"usual"` // the long-term mean before this value
+	N     int     `json:"n"`     // number of earlier values
 }
 
 // Detector watches one series in constant memory. It is not safe for concurrent use.
@@ -57,7 +57,7 @@ type Detector struct {
 	tails      [views]tail
 	n          float64
 	before     float64
-	fast, slow float64 // means
+	fast, slow float64 // short-term and long-term means
 	unrest     float64 // recent mean absolute change between values
 	usual      float64 // long-term mean absolute change between values
 	distance   float64 // mean absolute distance from the slow mean
@@ -66,7 +66,7 @@ type Detector struct {
 	surprise   float64 // running mean of the bits
 	alarms     float64 // decaying count of recent alarms
 	pause      int
-	rested     time.Time // when the pause ends at the latest
+	rested     time.Time // latest time at which the pause after an alarm ends
 }
 
 // slot is the usual value of a part of the day.

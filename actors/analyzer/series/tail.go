@@ -15,7 +15,7 @@ var logGrowth = math.Log(sketch.Growth)
 // tail is the distribution of one view's signed residuals: a log-spaced histogram per sign, with forward decay.
 type tail struct {
 	sides  [2][buckets]float64 // above and below zero
-	most   [2]float64          // the largest magnitude of each
+	most   [2]float64          // the largest magnitude seen on each side
 	total  float64
 	weight float64 // weight of the newest residual
 }
@@ -49,7 +49,7 @@ func (t *tail) bits(r, scale, alpha, prior float64) float64 {
 	if most := max(t.most[s], scale); magnitude > most {
 		p *= math.Pow(magnitude/most, -alpha)
 	}
-	return max(0, -math.Log2(2*p)) // two-sided
+	return max(0, -math.Log2(2*p)) // double p for a two-sided test
 }
 
 // learn adds the residual r to the histogram. Its weight is that of the previous residual multiplied by growth.

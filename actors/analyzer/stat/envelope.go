@@ -16,7 +16,7 @@ const EnvelopeHalf = 20_000
 type Envelope struct {
 	counts  [envelopeBuckets]float32
 	total   float64
-	beyond  float64 // by how many bits the tail is heavier than 2^-bits
+	beyond  float64 // the fitted offset c in the bound P(surprisal >= x) <= 2^(c - x)
 	learned int
 	used    int // all buckets from this index on are empty
 }

@@ -14,14 +14,14 @@ type Result struct {
 	Seed        uint64  `json:"seed"`
 	Sigma       float64 `json:"sigma"`
 	Events      int     `json:"events"`
-	KeyDays     float64 `json:"keyDays"`     // fault-free series-days after the warm-up
-	FalseAlarms int     `json:"falseAlarms"` // window and order alarms during KeyDays
+	KeyDays     float64 `json:"keyDays"`     // number of series times the number of fault-free days after the warm-up
+	FalseAlarms int     `json:"falseAlarms"` // alarms during those days, except those for late or missing events
 	PerThousand float64 `json:"falseAlarmsPer1000KeyDays"`
 
-	Doubled   int `json:"doubled"`            // entities whose median was doubled
+	Doubled   int `json:"doubled"`            // entities that had one step's median duration doubled
 	Found     int `json:"doubledFound"`       // doubled entities that were detected
-	InTime    int `json:"doubledFoundInTime"` // those detected by the first window of 50 entirely after the change
-	MostAfter int `json:"doubledMostEvents"`  // most events of the step before a detection
+	InTime    int `json:"doubledFoundInTime"` // those detected within 100 events of the change; see inTime
+	MostAfter int `json:"doubledMostEvents"`  // longest detection delay, in events of the doubled step
 
 	Late          int     `json:"late"`        // cases that were made late
 	LateFlagged   int     `json:"lateFlagged"` // cases that raised a late or missing alarm
@@ -29,7 +29,7 @@ type Result struct {
 	LatePrecision float64 `json:"latePrecision"`
 	LateRecall    float64 `json:"lateRecall"`
 
-	Missing        int     `json:"missing"` // cases cut off
+	Missing        int     `json:"missing"` // cases whose last step was removed
 	MissingFound   int     `json:"missingFound"`
 	MissingRecall  float64 `json:"missingRecall"`
 	MissingMost    float64 `json:"missingMostP99"`          // longest detection delay, in multiples of the learned 99th-percentile gap
@@ -121,7 +121,7 @@ func (r *run) judge(found []analyzer.Deviation) {
 			}
 			after := float64(d.To.Sub(d.From)) / float64(d.Expected.P99)
 			if before, ok := r.missing[d.Cases[0]]; ok {
-				after = min(after, before) // it is reported again when it becomes an alarm
+				after = min(after, before) // a case can be reported twice; keep the first delay
 			}
 			r.missing[d.Cases[0]] = after
 		case d.Channel == analyzer.Late || d.Channel == analyzer.Missing:

@@ -17,7 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
-// eachIssuedAction is eachOpenAction for the actions whose orders are sent to executors.
+// eachIssuedAction calls f with every unfinished action whose command this control plane sends to executors.
 func (s *Service) eachIssuedAction(f func(*entropy.Action)) error {
 	return s.eachOpenAction(func(a *entropy.Action) {
 		if s.issues(a.Spec.Command) {
@@ -61,8 +61,8 @@ func (s *Service) recentActions(command string) ([]*entropy.Action, error) {
 // recentLimit is how many finished actions of a command the dispatcher reads to rebuild the command's state.
 const recentLimit = 200
 
-// ReissueActions reissues every order that no executor has accepted, under the same attempt ID. Call it when the
-// transport has lost them.
+// ReissueActions sends the order (the instruction to execute an action) again for every attempt that no executor has
+// accepted, under the same attempt ID. Call it when the transport has lost orders.
 func (s *Service) ReissueActions() error {
 	return s.eachOpenAction(func(a *entropy.Action) {
 		if l := a.Live(); l != nil && l.Executor == "" {
@@ -94,7 +94,7 @@ func (s *Service) ownRequest(ctx context.Context, q *entropy.Asked) (*entropy.As
 			WithHint("omit the tenant")
 	}
 	// Earlier releases recorded no tenant. A repeat of such a request must still find its action.
-	_, old, _ := s.knownAction(ctx, q) // a journal error is reported by the later lookup with the tenant
+	_, old, _ := s.knownAction(ctx, q) // ignore a journal error: requestAction makes another lookup and reports its error
 	if old == nil {
 		old, _ = s.action(ctx, q.ID)
 	}
@@ -306,7 +306,7 @@ func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.E
 // attempt would otherwise stay open. The action is not retried, because its effect may have happened.
 func (s *Service) failAttempt(ctx context.Context, executor string, e *entropy.Event, refusal error) error {
 	var sent entropy.ActionReport
-	_ = json.Unmarshal(e.Attrs, &sent) // a field of the wrong type leaves the others readable
+	_ = json.Unmarshal(e.Attrs, &sent) // best effort: the other fields are decoded even if one has the wrong type
 	if named := entropy.ValidateID("action id", string(sent.ActionID)) == nil; !named || cmp.Or(sent.Executor, executor) != executor {
 		return nil
 	}
@@ -343,7 +343,7 @@ func (s *Service) TakeActionReport(ctx context.Context, subject, executor string
 	switch {
 	case err == nil:
 		return &v, nil
-	case entropy.ErrorCode(err) == entropy.CodeForbidden: // a report for another executor is refused, and not recorded
+	case entropy.ErrorCode(err) == entropy.CodeForbidden: // it reports on behalf of another executor: refuse it, with no dead letter
 	case !unprocessable(err):
 		return nil, err
 	default:
@@ -352,7 +352,7 @@ func (s *Service) TakeActionReport(ctx context.Context, subject, executor string
 		}
 	}
 	var r entropy.ActionReport
-	_ = json.Unmarshal(e.Attrs, &r) // any readable fields make the verdict clearer
+	_ = json.Unmarshal(e.Attrs, &r) // best effort: the IDs are only copied into the reply
 	return &entropy.ActionVerdict{Report: e.ID, ActionID: r.ActionID, AttemptID: r.AttemptID, Verdict: entropy.ReportRefused, Message: err.Error()}, nil
 }
 

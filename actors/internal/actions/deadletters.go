@@ -36,7 +36,7 @@ func (s *Service) deadLetter(ctx context.Context, subject string, raw []byte, wh
 	}
 	_, err = s.cfg.Journal.Append(ctx, entropy.Change{Entity: entity, Events: events, State: next})
 	if entropy.ErrorCode(err) == entropy.CodeConflict {
-		return nil // it was recorded just now
+		return nil // a concurrent call has recorded the same message
 	}
 	return err
 }

@@ -49,7 +49,7 @@ type Config struct {
 type Service struct {
 	cfg      Config
 	actors   *es.Shards
-	turns    es.Ref // the dispatcher; zero without Config.Orders
+	turns    es.Ref // the dispatcher, which decides when each action may run; zero without Config.Orders
 	backlog  backlog
 	progress actionProgress
 }
@@ -58,7 +58,7 @@ type Service struct {
 // actors.System.
 type Manager struct{ *Service }
 
-// New returns a manager. Call Load before the journal's tap is set, and then Spawn and Revive.
+// New returns a manager. Call Load before any journal commit is passed to it, and then Spawn and Revive.
 func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
 
 // Load counts the unfinished actions and the open dead letters.
@@ -150,7 +150,7 @@ const maxUnprocessable = 10_000
 type backlog struct {
 	actions atomic.Int64 // unfinished actions
 	letters atomic.Int64 // open dead letters of unprocessable messages
-	dead    atomic.Int64 // all open dead letters: those, and the ones of failed actions
+	dead    atomic.Int64 // all open dead letters, including those of failed actions
 }
 
 func (b *backlog) action(before, a *entropy.Action) {

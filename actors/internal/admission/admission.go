@@ -83,8 +83,9 @@ func (g *Gate) request(who entropy.Principal) *Request {
 		inputs: g.Content.NewChecker(), records: rights.Memo{Records: g.Records}}
 }
 
-// current returns the current permissions of a principal that was recorded at the given time. It reports false
-// for a removed user or a revoked token. Only users are restricted.
+// current looks up a principal's permissions as they are now. The at argument is when the name was recorded, so that a
+// newer user with the same name is not mistaken for it. The result is false for a removed user or a revoked token. Only
+// users have restricted permissions.
 func (g *Gate) current(principal string, at time.Time) (entropy.Principal, bool) {
 	if g.User == nil {
 		return entropy.Principal{}, true
@@ -130,7 +131,7 @@ func (r *Request) forParent(ctx context.Context, spawner entropy.Spawner) error 
 	// children.
 	r.scope = fmt.Sprint("child ", parent.ID, " ", parent.Number, " ", parent.CreatedAt.UnixMilli())
 	r.actor, r.lineage = parent, &entropy.Lineage{Parent: parent.ID, Ancestors: append(slices.Clone(parent.Ancestors()), parent.ID)}
-	return parent.CheckAttempt(spawner.AssignmentID) // reject a stale attempt: without a parent, its child would escape a cancel
+	return parent.CheckAttempt(spawner.AssignmentID) // an attempt that is no longer live must not create jobs: a cancel would miss them
 }
 
 // MayPrioritize returns an error if priority exceeds the limit of the calling user or actor. Operators are exempt.

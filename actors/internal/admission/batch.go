@@ -6,9 +6,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// checkStrippedBatch rejects the clone of a batch job by a client that predates sbatch. Such a client drops
-// unknown fields, so the script would run in an empty directory and keep no files. The clone is recognized by
-// the script name and the defaults that sbatch sets.
+// checkStrippedBatch rejects a copy of an sbatch job that was made by "entropy clone" from a release without sbatch.
+// Such a client drops the fields that it does not know, so the script would run in an empty directory and keep no
+// files. The copy is recognized by the script name and the defaults that sbatch sets.
 func checkStrippedBatch(spec *entropy.JobSpec) error {
 	if spec.Batch != nil || spec.Project != nil || spec.Cwd != "" || len(spec.Command) == 0 || spec.Command[0] != "./slurm_script" ||
 		spec.Retry.MaxAttempts != 1 && spec.Grace.D() != 30*time.Second || len(spec.Artifacts) > 0 {

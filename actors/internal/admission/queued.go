@@ -14,7 +14,7 @@ import (
 type Queued struct {
 	mu      sync.Mutex
 	waiting map[string]int // by tenant
-	claims  map[claim]bool // admitted, and not recorded yet
+	claims  map[claim]bool // quota reserved for jobs that are admitted but not in the journal yet
 	claimed map[string]int // number of jobs in those claims, by tenant
 }
 

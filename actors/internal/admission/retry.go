@@ -26,7 +26,7 @@ type Retry struct {
 // environment variables. A retry therefore keeps the original owner, unless it changes the code. If that owner could no
 // longer submit the job, the caller's permissions apply instead, and the retry belongs to no user.
 func (r *Request) AdmitRetry(ctx context.Context, x Retry) (*Ticket, error) {
-	if r.who.Role == entropy.RoleJob { // the new job would be outside the calling job's tree
+	if r.who.Role == entropy.RoleJob { // the retry would not be a descendant of the calling job
 		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s cannot retry jobs", r.who.Name)
 	}
 	if within := r.who.Within(); within != "" && within != x.Old.TenantName() {

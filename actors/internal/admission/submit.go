@@ -57,8 +57,8 @@ func (r *Request) issue(ctx context.Context, who entropy.Principal, spec *entrop
 		return nil, err
 	}
 	ctx = entropy.WithPrincipal(ctx, who)
-	// Secrets and notification targets are not checked when a schedule fires. If one has been removed, the job or its
-	// notification fails instead, which the owner notices sooner than a skipped run.
+	// Secrets and notification targets are not checked when a schedule fires. If one has been removed, the job is still
+	// submitted, and it or its notification fails. The owner notices that sooner than a skipped run.
 	if len(spec.Secrets) > 0 && r.gate.CheckSecrets != nil && !r.firing {
 		if err := r.gate.CheckSecrets(ctx, spec); err != nil {
 			return nil, err

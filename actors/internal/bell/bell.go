@@ -8,8 +8,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Bell wakes waiters by key. A ring only means that the state is worth reading again. It is safe for concurrent
-// use.
+// Bell wakes goroutines that wait for a key. Being woken (a "ring") only means that something may have changed, so the
+// waiter must check its condition again. A Bell is safe for concurrent use.
 type Bell struct {
 	done chan struct{}
 

@@ -72,8 +72,9 @@ func writeCheckpoint(w io.Writer, m *entropy.CheckpointManifest, packs *packRead
 	return buffered.Flush()
 }
 
-// packReader reads and verifies the chunks of a checkpoint's files. Chunks are stored together in pack files, and the
-// reader keeps the last of those open.
+// packReader reads the contents of a checkpoint's files. Each file is split into chunks, and many chunks are stored
+// together in one larger file, called a pack. The reader keeps the most recently used pack open, so that consecutive
+// chunks from the same pack need not reopen it.
 type packReader struct {
 	store Store
 	job   entropy.JobID
@@ -85,7 +86,7 @@ type packReader struct {
 	buffer []byte
 }
 
-// read returns a chunk, which is valid until the next call.
+// read returns the bytes of chunk c after verifying their SHA-256. They are valid until the next call.
 func (r *packReader) read(c entropy.Chunk) ([]byte, error) {
 	if r.file == nil || r.index != c.Pack {
 		if err := r.open(c.Pack); err != nil {

@@ -300,7 +300,7 @@ func (s *Service) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (
 }
 
 func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedBefore time.Time) (bool, error) {
-	s.cfg.Removal.Lock() // a pin must not be recorded between the check and the removal
+	s.cfg.Removal.Lock() // keep the job from being pinned between the check below and the removal
 	defer s.cfg.Removal.Unlock()
 	lock := s.saving.of(id)
 	lock.Lock()

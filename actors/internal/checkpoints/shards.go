@@ -15,8 +15,9 @@ import (
 // journaled; all other state is in memory. A member keeps its shard and polls until the step is complete, so a
 // restarted control plane rebuilds the state from those polls.
 
-// shardsKept is the number of shards kept per member until they are joined: one for the step that all members agreed to
-// save, and one for the last step that the member had ready when it ended.
+// shardsKept is how many shards (one member's part of a checkpoint) are kept per member until a checkpoint is complete.
+// One is for the step that all members agreed to save. The other is for the last step that the member had ready when it
+// ended.
 const shardsKept = 2
 
 // shardSet has the state of each member of one attempt, by rank. The job's lock in
@@ -169,7 +170,7 @@ func (s *Service) joinShards(ctx context.Context, set shardSet, c entropy.Checkp
 		return c, nil, err
 	}
 	c.Manifest = part
-	m, missing, err := readManifest(store, &c) // checks the joined manifest's limits, and syncs its directory entry
+	m, missing, err := readManifest(store, &c) // reading it back validates it and makes it durable
 	if len(missing) > 0 {
 		return c, nil, gone
 	}

@@ -23,12 +23,12 @@ const (
 	Key     = "key:"     // the idempotency key of a child
 	ID      = "id:"      // the ID of a child
 	Timer   = "timer:"   // the key of a delayed message
-	Adopted = "adopted:" // the ID of a child from a release that made no claims
+	Adopted = "adopted:" // the ID of a child created by an earlier Entropy release, which recorded no claims
 )
 
-// Unique is the prefix of Request.Work for a child that was submitted with the job.Unique option. Its key is treated as
-// chosen by the programmer, with one exception. The key depends on the time, so a retry of the parent gets the same
-// child even if it proposes a different key.
+// Unique is the prefix of Request.Work for a child that was submitted with the job.Unique option. Such a child is
+// matched by its key, like one whose key the programmer chose. But this key depends on the current time, so a retry of
+// the parent may propose a different one. The retry then still gets the same child, matched by its work hash.
 const Unique = "~"
 
 // exact is the prefix of Request.Work if the programmer chose the child's key or ID, instead of the client generating
@@ -37,10 +37,10 @@ const exact = "="
 
 // Request asks for the name, which is a key or an ID, of one child job or delayed message.
 type Request struct {
-	Name  string        // proposed by the client; the same when the call is retried
+	Name  string        // the name that the client proposes; it stays the same if the call is retried
 	Work  string        // a hash of what the child runs and reads; see [Hasher.Work]
 	Exact bool          // the programmer chose the name
-	ID    entropy.JobID // the ID that a child with this name has
+	ID    entropy.JobID // the job ID that the child would get under the proposed name
 }
 
 // Claim asks a job's actor which key or ID to use for each new child or delayed message. The answer is a [Named] for
@@ -50,9 +50,9 @@ type Claim struct {
 	Requests   []Request
 	Refused    []string             // names whose claims are dropped, because their submission was rejected
 	Existing   []entropy.ChildClaim // children created under an earlier release, which recorded no claims
-	Replays    bool                 // the attempt is known not to have requested any of Existing yet
-	Timeouts   Timeouts             // the receive timeouts that preceded the requests
-	Unsaved    bool                 // the attempt has received something since its last save
+	Replays    bool                 // the attempt has requested none of the children in Existing yet, so it may reuse them all
+	Timeouts   Timeouts             // the job's message receives that timed out before these requests; see timeouts.go
+	Unsaved    bool                 // the attempt has received messages or notices since it last saved its state
 }
 
 // Send sends the claim to the actor of the calling job.
@@ -71,14 +71,14 @@ func First(j *entropy.Job) bool { return j.ActorRecord().Claims == 0 && j.ActorR
 // closed and no longer match requests.
 type Save struct {
 	entropy.SaveState
-	UnreadEnds bool // an unread notice of a child's end will wake the actor immediately
+	UnreadEnds bool // a child has ended and the job has not been told, so it would wake at once
 }
 
 // Named is the reply to a [Request]. It holds the name that the child or delayed message must use.
 type Named struct {
 	Name      string
-	Known     bool // the name was already claimed for the same work hash
-	Inherited bool // an earlier attempt claimed the name, and this attempt has not used it for a different work hash
+	Known     bool // an earlier request for the same work (see Request.Work) already has this name
+	Inherited bool // the name comes from an earlier attempt, and this attempt has not used it for other work
 }
 
 // Table holds the open claims of one actor job: the children and delayed messages that a later attempt would reuse. It
@@ -86,21 +86,22 @@ type Named struct {
 type Table struct {
 	all     map[string]*claim // by name
 	made    int
-	orphans int // earlier attempts' claims that were closed unused when a message was rejected
+	orphans int // number of earlier attempts' claims that were dropped unused when a message was rejected
 
 	attempt entropy.AssignmentID
 	held    map[string]*claim // the current attempt's claims, by requested name
-	// free indexes the claims of earlier attempts by both work hash and spec hash, oldest first. The current attempt
-	// may have taken some of them since.
+	// free lists the claims of earlier attempts, oldest first, for the current attempt to reuse. Each is listed under
+	// two keys: the hash of the child's whole spec, and the hash of just what it runs and reads. The lists may still
+	// contain claims that the current attempt has already taken.
 	free map[string][]*claim
 
-	timeouts []timeout // the receive timeouts recorded with those claims, in order
+	timeouts []timeout // receive timeouts of earlier attempts, in order, to replay in this one
 	timed    []*claim  // the claims of any attempt that have timeouts
 
 	// leaving is true if the attempt made claims after it asked to sleep, for example in a deferred call. Those claims
 	// are closed when the next attempt starts.
 	leaving bool
-	newMail uint64 // the first message that no earlier attempt can have received, or 0
+	newMail uint64 // number of the first message that arrived after this attempt started, or 0
 }
 
 type claim struct {
@@ -210,11 +211,11 @@ func (t *Table) note(x entropy.ChildClaim) {
 		}
 	}
 	if !c.held && !x.Free {
-		if strings.HasPrefix(c.Name, Adopted) { // replace the hash, which Hasher.StoredWork cannot always compute
+		if strings.HasPrefix(c.Name, Adopted) { // its hash was reconstructed from the stored job and may be missing
 			c.Work = x.Work
 		}
 		c.held, c.Request, t.held[x.Request], c.Message, c.asked = true, x.Request, c, x.Message, x.Work
-		if len(x.Timeouts) > 0 { // take these over: a save may have closed the claim that recorded them first
+		if len(x.Timeouts) > 0 { // the claim that first recorded these timeouts may be closed, so store them here
 			c.Timeouts, t.timed = x.Timeouts, append(t.timed, c)
 		}
 	}
@@ -224,9 +225,9 @@ func (t *Table) note(x entropy.ChildClaim) {
 	}
 }
 
-// Spare reports whether a save must keep claims open because this attempt may still reuse them. That is so if earlier
-// attempts left claims that it has not matched yet, and it has not reached a message that they never received. The
-// through argument is the number of the last message that it has processed.
+// Spare reports whether claims of earlier attempts must stay open when the job saves its state. They must while some
+// are still unused and the attempt may still be repeating earlier work. It has stopped repeating once it has processed
+// a message that arrived after it started. The through argument is the number of the last message processed.
 func (t *Table) Spare(attempt entropy.AssignmentID, through uint64) bool {
 	t.begin(attempt)
 	return len(t.all) > len(t.held) && (t.newMail == 0 || through < t.newMail)
@@ -252,7 +253,7 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 	}
 	anyClosed := j.ActorRecord().Saved > 0 || j.ActorRecord().Rejected > 0
 	for i, r := range m.Requests {
-		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // requests without a chosen name must not match this claim
+		if r.Exact && !strings.HasPrefix(r.Work, Unique) { // mark it, so that a request with a generated name cannot reuse this child
 			r.Work = exact + r.Work
 		}
 		c := t.find(r)
@@ -269,7 +270,9 @@ func (t *Table) Claim(j *entropy.Job, m *Claim, delivered uint64) ([]Named, entr
 				Message: j.ActorRecord().Handling, Last: delivered, Timeouts: m.Timeouts.take()})
 		}
 	}
-	if !m.Unsaved { // with unsaved input, the next attempt repeats these requests and needs the claims
+	if !m.Unsaved {
+		// Setting WakeAfter makes the next attempt close these claims. Do not set it if the job has unsaved input,
+		// because the next attempt then repeats these requests and needs the claims.
 		cmd.WakeAfter = j.ActorRecord().WakeAfter
 	}
 	cmd.Children, cmd.Unclaimed = len(t.all)+t.orphans, len(t.all)-len(t.held)+t.orphans

@@ -64,7 +64,7 @@ func (s *Timeouts) Apply(e *entropy.JobEvent) {
 		*s = Timeouts{}
 	case entropy.JobChildrenClaimed:
 		s.claimed, s.open = true, true
-	case entropy.JobStateSaved, entropy.JobCheckpointed: // the next attempt may start with the last receive again
+	case entropy.JobStateSaved, entropy.JobCheckpointed: // keep only the last timeout: the next attempt may repeat that receive
 		if s.list, s.open = s.list[max(0, len(s.list)-1):], false; len(s.list) > 0 {
 			s.list[0].Saved = true
 		}
@@ -91,7 +91,7 @@ type Replay struct {
 // Replayed holds the messages that precede the next timeout recorded by an earlier attempt.
 type Replayed struct {
 	Messages []entropy.Mail
-	Timeout  *entropy.ReceiveTimeout // nil unless the receive ends here
+	Timeout  *entropy.ReceiveTimeout // set if the receive must time out now, as it did in an earlier attempt
 }
 
 // timeout is a receive timeout recorded by an earlier attempt. Count is the number of replays left.
@@ -127,8 +127,8 @@ func (t *Table) forgetTimeouts() {
 	t.timed, t.timeouts = nil, nil
 }
 
-// covers reports whether the receive q would also have returned nothing if it had been made in place of the receive
-// that x records.
+// covers reports whether the recorded timeout x applies to the receive q. It does if q, made at the same moment as the
+// original receive, would also have returned nothing.
 func (x *timeout) covers(q *entropy.MailQuery) bool {
 	if q.Ends != nil && x.Ends == nil {
 		return false
@@ -159,7 +159,7 @@ func (t *Table) Replay(m *Replay) Replayed {
 // recorded before the last save. The new claim suggests that the attempt resumed after those receives and took a
 // different path, so they must not be replayed.
 func (t *Table) noteNew(c entropy.ChildClaim) {
-	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // a chosen key may refer to a child from before the save
+	if c.Request == "" || strings.HasPrefix(c.Work, exact) { // neither a closed claim nor an explicit key shows a different path
 		return
 	}
 	t.timeouts = slices.DeleteFunc(t.timeouts, func(x timeout) bool {

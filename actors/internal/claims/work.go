@@ -40,7 +40,7 @@ func (s *fileSum) add(name, content string, size int64) {
 // Hasher computes the work hashes for the submissions of one call.
 type Hasher struct {
 	Store tree.Store
-	Local map[entropy.JobID]bool // the IDs in the call that differ between attempts
+	Local map[entropy.JobID]bool // IDs of jobs in this call that change with each attempt, and so are not hashed
 
 	trees map[entropy.Tree]fileSum
 }
@@ -70,7 +70,7 @@ func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 	if len(s.Secrets) > 0 {
 		parts = append(parts, s.Secrets)
 	}
-	if len(s.Command) == 0 { // the image is the command
+	if len(s.Command) == 0 { // without a command, the image determines what runs
 		parts = append(parts, s.Image)
 	}
 	if a := sub.Array; a != nil {
@@ -94,7 +94,7 @@ func (h *Hasher) StoredWork(j *entropy.Job, key string) string {
 	if b := j.Spec.Batch; b != nil {
 		sub.Spec.Labels = map[string]string{childkey.Label: childkey.BatchLabel(b.Dir.Path, j.Spec.Env)}
 	}
-	if work, err := h.Work(&sub); err == nil { // its inputs may have been deleted
+	if work, err := h.Work(&sub); err == nil { // an error is expected if the child's inputs were deleted
 		return work
 	}
 	return ""

@@ -9,8 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/disk"
 )
 
-// A completion may carry small output and artifacts inline, and these are stored before the job decides on it. If
-// storing fails, askForUpload tells the worker to upload them separately. That upload then reports the error.
+// askForUpload sets a reply that tells the worker to upload a job's output and artifacts separately. It is used when
+// they came inline with the job's completion report and could not be stored. If the problem persists, the separate
+// upload reports the error.
 
 func askForUpload(reply *entropy.CompletionReply, err error) {
 	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()

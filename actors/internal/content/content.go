@@ -48,7 +48,7 @@ type Config struct {
 	Jobs    *jobdir.Directory
 	Disk    disk.Manager
 	Bell    *bell.Bell
-	Expired func(j *entropy.Job) (output, files bool) // see actors.Config
+	Expired func(j *entropy.Job) (output, files bool) // reports whether retention has pruned a job's output and artifacts; may be nil
 	Logger  *slog.Logger
 }
 

@@ -89,7 +89,7 @@ func (s Manager) NewChecker() *Checker {
 
 // Check returns an error unless the caller may use all content that a spec refers to.
 func (c *Checker) Check(ctx context.Context, spec *entropy.JobSpec) error {
-	if tenant := c.s.confinedTenant(ctx); tenant != c.tenant { // one retry may cover the jobs of several tenants
+	if tenant := c.s.confinedTenant(ctx); tenant != c.tenant { // one call may retry jobs of several tenants
 		c.tenant, c.used = tenant, nil
 		clear(c.trees)
 	}

@@ -2,8 +2,9 @@ package disk
 
 import "github.com/entropy-fabric/entropy"
 
-// linkingStore is a [Store] in which a resumed job shares checkpoint files with the job that it resumes. It is a
-// separate interface because adding a method to the exported Store would break its implementations.
+// linkingStore is a [Store] in which several jobs can share checkpoint files, as when a retry resumes from the original
+// job's checkpoint. It is a separate interface because adding a method to the exported Store would break its
+// implementations.
 type linkingStore interface {
 	CheckpointFiles(id entropy.JobID) (map[uint64]int64, error)
 }

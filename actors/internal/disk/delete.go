@@ -50,7 +50,7 @@ func (s *Service) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted en
 
 // deleteBatch deletes the files of finished jobs of one tenant, and returns how many still had them.
 func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, err error) {
-	s.cfg.Removal.Lock() // block new pins, and retries that would resume from these checkpoints
+	s.cfg.Removal.Lock() // meanwhile, no job may be pinned, and no retry may resume from these checkpoints
 	defer s.cfg.Removal.Unlock()
 	if err := s.nonePinned(jobs); err != nil {
 		return 0, err
@@ -109,7 +109,7 @@ func (s *Service) deletable(ctx context.Context, id entropy.JobID) ([]*entropy.J
 	switch {
 	case whole.Array != nil:
 		jobs, err = s.cfg.Jobs.Members(ctx, id, nil)
-	case whole.Version == 0: // a member that was canceled before it was created
+	case whole.Version == 0: // an array member that was canceled before it was created, so it has no files
 		jobs = nil
 	}
 	return jobs, cmp.Or(err, s.nonePinned(jobs))

@@ -17,7 +17,8 @@ const (
 	freeRecord = 4 << 10
 	// freeLine is the number of bytes of each array member's input line that do not count.
 	freeLine = 256
-	// messageOverhead is charged for the event that holds a message, so that small ones count too.
+	// messageOverhead is the number of bytes charged per message for the journal event that holds it, so that tiny
+	// messages use up quota too.
 	messageOverhead = 256
 )
 
@@ -66,8 +67,8 @@ func (c *usage) addSpec(x *specCharge) {
 	}
 }
 
-// write converts the charge to a write for the quota check. If the runs argument is true, the charge is for a job that
-// will run, so the tenant must also have space left for the job's results.
+// write returns the charge in the form that Service.charge checks against the quota. If the runs argument is true, the
+// charge is for a job that will run, so the tenant must also have space left for the job's results.
 func (x *specCharge) write(runs bool, then func(*account)) write {
 	return write{what: "the job", full: runs, newWork: runs, journaled: x.record > 0 || x.grows,
 		needs: func(c *usage) int64 {

@@ -13,7 +13,8 @@ import (
 // that disappears unnoticed, such as an abandoned upload, can only make the count too high, so the usage is
 // measured again before a write is rejected.
 
-// remeasureAfter is the age after which a measurement is repeated before a write is rejected.
+// remeasureAfter is the minimum time for which a usage measurement is trusted. If a write would exceed the quota and
+// the measurement has expired, the usage is measured again before the write is rejected.
 const remeasureAfter = 10 * time.Second
 
 // accounts holds the accounts of the tenants that have a limit. It is safe for concurrent use.
@@ -37,8 +38,8 @@ type account struct {
 	sending int64
 	// admitted has the specs that are charged and not in the journal yet.
 	admitted map[*specCharge]bool
-	// results is the size of the results that were committed since count was last updated. The
-	// committer adds to it, and must not wait for the lock.
+	// results is the size in bytes of the job results that are committed but not yet added to count. It is atomic
+	// because the goroutine that commits to the journal updates it, and must not wait for the lock.
 	results atomic.Int64
 	// ended is like results, but holds the size of the actions that have finished since count was last updated.
 	ended atomic.Int64

@@ -89,7 +89,7 @@ type jobUsage struct {
 type measurement struct {
 	s *Service
 	*usage
-	jobs map[entropy.JobID]*jobUsage // an array counts as one
+	jobs map[entropy.JobID]*jobUsage // by job ID; the members of an array share one entry
 	live map[entropy.AssignmentID]bool
 }
 
@@ -151,7 +151,7 @@ func (m *measurement) job(j *entropy.Job) error {
 	if sum == nil {
 		sum = &jobUsage{JobDiskUsage: entropy.JobDiskUsage{ID: id, Name: j.Spec.Name, Finished: true}, spec: specSize(&j.Spec)}
 		m.jobs[id] = sum
-		m.Unpruned += sum.spec // counts as unpruned until a member is found that still has its files
+		m.Unpruned += sum.spec // assume that its files are deleted; undone below if any job still has them
 	}
 	sum.Finished = sum.Finished && j.State.Terminal()
 	if j.FilesDeletedAt != nil {

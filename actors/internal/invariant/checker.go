@@ -7,7 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Config connects a checker to a history, which is one simulation run. All fields are required.
+// Config connects a checker to one simulation run, also called a history. All fields are required.
 type Config struct {
 	// Fail records a violation. Only the first one of a history counts.
 	Fail func(invariant, format string, args ...any)
@@ -35,7 +35,7 @@ type Checker struct {
 	jobs    map[entropy.JobID]*Job
 	order   []*Job
 	open    int
-	trees   bool // an actor has been assigned
+	trees   bool // some actor job has been assigned, so slots may be lent to descendants
 	workers map[entropy.WorkerID]*Worker
 	docs    map[string]entropy.Document
 
@@ -61,7 +61,7 @@ func (k *Checker) fail(invariant, format string, args ...any) {
 type Place struct {
 	Seq, Version uint64
 	Entity       string
-	Principal    string // ByControl, ByClient or a worker's ID; "" skips the check of authority
+	Principal    string // ByControl, ByClient or a worker's ID; if "", who caused the event is not checked
 }
 
 // The principals other than workers.
@@ -236,8 +236,9 @@ func (j *Job) InTree() bool { return j.Spec.Actor || j.Depth() > 0 }
 // Depth returns the number of the job's ancestors.
 func (j *Job) Depth() int { return len(j.Fold.Ancestors()) }
 
-// fits checks a worker's capacity after an assignment. Only actors lend their slots, and only to deeper jobs.
-// The jobs of one depth must therefore fit, and so must all jobs that are not actors.
+// fits checks that a worker is not overcommitted after an assignment. An actor job may lend its slot to a job deeper in
+// a job tree, so the total may exceed the capacity. Two groups must still fit: the jobs of any one depth, and all jobs
+// that are not actors.
 func (k *Checker) fits(j *Job, of *Assignment) {
 	k.fitsAmong(of, func(o *Job) bool { return o.Depth() == j.Depth() })
 	if k.trees = k.trees || j.Spec.Actor; k.trees && !j.Spec.Actor {

@@ -17,8 +17,9 @@ func (k *Checker) granted(j *Job, a *entropy.JobAttrs) {
 	}
 }
 
-// returned records that a worker gave back a job without starting it. The assignment must be a grant (one that may
-// start without an ACK) or a held job's first. Neither counts as an attempt.
+// returned records that a worker gave back a job without starting it, which does not count as an attempt. That is
+// allowed for a grant (an assignment that may start without an ACK), and for the first assignment of a job that was put
+// on hold.
 func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
 	m := j.assignment(d.Attrs.AssignmentID)
 	if m == nil || !m.Granted && j.Fold.Attempt != 1 || m.starts > 0 || m != j.Assignments[len(j.Assignments)-1] {
@@ -32,7 +33,8 @@ func (k *Checker) returned(j *Job, d *entropy.JobEvent) {
 	j.lastAcked = nil
 }
 
-// lostGrant records the loss of a grant whose start was not reported. A late result from it is still accepted.
+// lostGrant handles an expired lease of a job that its worker could start without an ACK (a grant), and had not
+// reported as started. The job may have run anyway, so a late result is still accepted.
 func (k *Checker) lostGrant(j *Job, a *entropy.JobAttrs) {
 	if k.conf.Reached(tally.GrantLost); j.Live.starts > 0 {
 		k.conf.Reached(tally.StartedGrantLost)
@@ -51,7 +53,7 @@ func (k *Checker) Withdrawn(j *Job) {
 	}
 }
 
-// grantStarts checks the start of a grant on its worker.
+// grantStarts checks that a worker may start a job from its local queue (a grant), which needs no ACK.
 func (k *Checker) grantStarts(r *Run, m *Assignment) {
 	switch j := k.Job(r.Assignment.JobID); {
 	case m.withdrawn:

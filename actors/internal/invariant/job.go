@@ -157,7 +157,7 @@ func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 	slots, used := 0, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
 	add := func(m *Assignment) {
-		if m.Worker != of.Worker || m.Ended || m.Vacated || m.Granted { // runsFit checks grants
+		if m.Worker != of.Worker || m.Ended || m.Vacated || m.Granted { // a grant may still be queued on the worker; see runsFit
 			return
 		}
 		slots++
@@ -233,8 +233,8 @@ func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
 }
 
 // mayReturn checks that an assignment whose lease has ended may still be reattached or deliver a result, and returns
-// the assignment. Unless that result is a late failure, it also ends any newer assignment, which cannot have been
-// ACKed.
+// the assignment. The job may have a newer assignment that was not ACKed yet. mayReturn ends that one, unless the old
+// assignment only reports a late failure.
 func (k *Checker) mayReturn(j *Job, id entropy.AssignmentID, how string) *Assignment {
 	m := j.assignment(id)
 	switch {

@@ -37,7 +37,7 @@ type Assignment struct {
 	Granted bool // it may start without an ACK
 
 	reattached bool
-	withdrawn  bool   // a cancel or hold was answered while it was live
+	withdrawn  bool   // a cancel or hold of the job was confirmed while this assignment held the lease
 	counted    string // the retry budget that it was counted against
 	starts     int
 	resources  entropy.Resources

@@ -11,7 +11,7 @@ type Run struct {
 	Assignment *entropy.Assignment
 	Worker     entropy.WorkerID
 	Over       func() bool // reports whether it has ended
-	Suspended  func() bool // reports whether its host is suspended, so that it does nothing
+	Suspended  func() bool // reports whether its host is suspended
 }
 
 // completionKey identifies a result in a worker's spool.

@@ -26,9 +26,9 @@ type Journal interface {
 // Directory reads jobs from the journal and reaches their actors. It is safe for concurrent use.
 type Directory struct {
 	Journal    Journal
-	*es.Shards // the jobs' actors; reads work before they are spawned
+	*es.Shards // the jobs' actors; methods that only read the journal work while this is nil
 
-	planned map[entropy.JobID][]*entropy.Job // see WithRetries
+	planned map[entropy.JobID][]*entropy.Job // retries that are about to be created, by original array; see WithRetries
 }
 
 // Find returns a job, or a synthetic job that represents an array or a member that has not been created yet.

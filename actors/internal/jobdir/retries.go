@@ -85,7 +85,7 @@ func (dir *Directory) FollowDependencies(ctx context.Context, sub *entropy.Submi
 	if len(spec.After) == 0 {
 		return nil
 	}
-	if old, err := dir.Find(ctx, sub.ID); err == nil { // a duplicate keeps its original dependencies, despite later retries
+	if old, err := dir.Find(ctx, sub.ID); err == nil { // a repeated submission must keep the dependencies that it got the first time
 		if extends(old.Spec.After, spec.After) {
 			spec.After = old.Spec.After
 		}
@@ -142,7 +142,7 @@ func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bo
 		!partial && (int64(len(members)) < t.States[entropy.Failed]+t.States[entropy.Canceled] || a.Rest != nil || lacksMembers(a, &t)) {
 		return nil, err
 	}
-	replaced := make(map[entropy.JobID]int) // for each retry, the number of members that a later retry replaced
+	replaced := make(map[entropy.JobID]int) // for each retry job or array, how many of its jobs are no longer the latest run
 	for _, j := range retries {
 		replaced[reruns.SubmittedAs(j)]++
 	}
@@ -198,7 +198,7 @@ func (dir *Directory) ToRetry(ctx context.Context, whole *entropy.Job, next entr
 			return nil, entropy.Errorf(entropy.CodeConflict, "array %s is already being retried by %s", whole.ID, reruns.SubmittedAs(current)).
 				WithHint("cancel it first, or wait")
 		default:
-			if current, err = dir.Journal.Job(ctx, current.ID); err != nil { // the index omits the environment
+			if current, err = dir.Journal.Job(ctx, current.ID); err != nil { // reread the job, because the index omits its environment variables
 				return nil, err
 			}
 		}

@@ -23,7 +23,7 @@ type Extensions struct {
 	mu      sync.Mutex
 	renewed map[entropy.AssignmentID]time.Duration
 	holders map[entropy.AssignmentID]entropy.WorkerID // the workers that hold the restored extensions
-	offers  map[entropy.AssignmentID]offer            // nil until a stop is announced
+	offers  map[entropy.AssignmentID]offer            // extensions not yet sent to their workers; nil until shutdown begins
 }
 
 type offer struct {
@@ -101,9 +101,10 @@ func (e *Extensions) Grant(w entropy.WorkerID, held []entropy.Held, now time.Dur
 	return granted
 }
 
-// Withdraw is called for each heartbeat, and ends the extensions that the worker has given up after a restart. It
-// returns the worker's remaining extensions with a length of 0, which asks the worker to give those up too. Once
-// another stop is announced it does nothing, because the heartbeat may be older than a new extension.
+// Withdraw is called for each heartbeat. After the control plane has restarted, lease extensions are no longer needed,
+// and Withdraw ends those that the worker reports as given up. It returns the worker's remaining extensions with a
+// length of 0, which asks the worker to give those up too. It does nothing once another shutdown has begun, because the
+// heartbeat may be older than a new extension.
 func (e *Extensions) Withdraw(w entropy.WorkerID, h *entropy.Heartbeat) map[entropy.AssignmentID]entropy.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()

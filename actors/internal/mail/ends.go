@@ -96,9 +96,9 @@ func (x *EndIndex) with(ctx context.Context, actor *entropy.Job, f func(*endList
 		if err != nil {
 			return err
 		}
-		l.ends = slices.Clone(l.ends) // a concurrent load may already have returned the slice
+		l.ends = slices.Clone(l.ends) // copy before sorting: another caller may be reading the slice
 		for _, e := range stored {
-			if !x.Open(actor.ID, e.id) { // leave the others to Follow, which adds them in commit order
+			if !x.Open(actor.ID, e.id) { // if still open, Follow has yet to see this end and will add it in order
 				l.add(e)
 			}
 		}
@@ -120,7 +120,7 @@ func (x *EndIndex) read(ctx context.Context, actor *entropy.Job) (ends []end, _ 
 				return nil, err
 			}
 			var e end
-			if e, found = endOf(j, events); len(events) == 0 { // the event was lost in a repair
+			if e, found = endOf(j, events); len(events) == 0 { // a journal repair lost the terminal event, so approximate it
 				e, found = end{seq: max(j.Number, 1), id: j.ID, state: j.State}, true
 			}
 			if e.child = j.Parent() == actor.ID; found {

@@ -30,7 +30,7 @@ type Config struct {
 	Bell       *bell.Bell
 	Events     func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 	Ends       *EndIndex
-	TakenOver  map[entropy.AssignmentID]bool // see actors.Config
+	TakenOver  map[entropy.AssignmentID]bool // attempts shown as running when the journal was restored or promoted from standby
 	Disk       disk.Manager
 	Unfinished func(id entropy.JobID) (children, descendants int)
 }
@@ -191,7 +191,8 @@ func (s *Service) send(ctx context.Context, to entropy.JobID, key string, m entr
 		return entropy.Sent{Number: repeated.Number}, nil
 	}
 	if err = s.checkRepeat(ctx, to, repeated, key, put.Body); err != nil && timer.Name != "" {
-		_, failed := (&claims.Claim{Refused: []string{timer.Name}}).Send(ctx, s.cfg.Jobs.Shards) // so that the next attempt is refused too
+		// Drop the claim, or a later attempt would accept the conflicting key.
+		_, failed := (&claims.Claim{Refused: []string{timer.Name}}).Send(ctx, s.cfg.Jobs.Shards)
 		err = cmp.Or(failed, err)
 	}
 	return entropy.Sent{Number: repeated.Number}, err
@@ -282,7 +283,7 @@ func (s *Service) Reply(ctx context.Context, id entropy.JobID, number uint64, r 
 		if err != nil || len(v.(*job.FoundMail).Versions) == 0 {
 			return cmp.Or(err, refused)
 		}
-		return v.(*job.FoundMail).Job.CheckAttempt(attempt) // a repeat needs no space
+		return v.(*job.FoundMail).Job.CheckAttempt(attempt) // the reply is already stored, so the quota does not matter
 	}
 	v, err := s.askMailbox(ctx, id, entropy.ReplyToMail{AssignmentID: attempt, Number: number, Body: body, Reject: r.Reject})
 	done(mayBeStored(ctx, v, err))

@@ -16,7 +16,7 @@ import (
 func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entropy.MailPage, err error) {
 	find, keys := &job.FindMail{After: q.After, Limit: max(1, min(cmp.Or(q.Limit, defaultMailPage), entropy.MaxBatch))}, []string{Key(q.JobID)}
 	who := entropy.PrincipalFrom(ctx)
-	if who.Role == entropy.RoleJob && q.After != nil { // record how far the job has read, so that these are not reported as unread
+	if who.Role == entropy.RoleJob && q.After != nil { // record that the job has read the messages up to q.After
 		s.cfg.Jobs.Tell(string(q.JobID), &job.Command{Cmd: entropy.ReadMail{AssignmentID: entropy.AssignmentID(who.Token), Through: *q.After}})
 	}
 	if q.Confirm {
@@ -37,7 +37,7 @@ func (s *Service) Receive(ctx context.Context, q entropy.MailQuery) (page entrop
 	var j *entropy.Job
 	result := claims.Received{Assignment: entropy.AssignmentID(who.Token)}
 	err = s.await(ctx, q.Wait, func() (_ bool, err error) {
-		page.Children, _ = s.cfg.Unfinished(q.JobID) // count before reading messages, because a child sends before it ends
+		page.Children, _ = s.cfg.Unfinished(q.JobID) // count first: if no child is left, the read below has all that they sent
 		j, page.Messages, err = s.history(ctx, q.JobID, find, ends)
 		if err == nil && who.Role == entropy.RoleJob {
 			if result.Timeout, err = s.replay(ctx, j, result.Assignment, q, &page); err == nil {
@@ -85,14 +85,15 @@ func (s *Service) replay(ctx context.Context, j *entropy.Job, attempt entropy.As
 	case r.Timeout == nil:
 	case r.Timeout.Childless:
 		page.Children = 0
-	default: // report an unfinished child, so that the client sees a timeout and not the end of its children
+	default: // with Children at 0, the client would conclude that all children have ended
 		page.TimedOut, page.Children = true, max(page.Children, 1)
 	}
 	return r.Timeout, err
 }
 
-// checkEnd validates seq, the journal position of the last child termination that an actor job has received. It returns
-// an error if a restore has lost that event. Children may then end at lower positions, and the job would miss them.
+// checkEnd detects that a restore from backup has lost events that a running actor job had already seen. The seq
+// argument is the journal position of the last "child ended" notice that the job received. If that event is gone,
+// checkEnd returns an error: later notices could get lower positions, and the job would miss them.
 func (s *Service) checkEnd(ctx context.Context, actor *entropy.Job, seq uint64) error {
 	if seq == 0 || !s.outlivedRestore(actor) {
 		return nil

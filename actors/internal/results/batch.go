@@ -64,7 +64,7 @@ func (d *directory) load(ctx context.Context) (err error) {
 	if saved != nil {
 		err = d.merge.AddAttempt(ctx, d.job, saved)
 	} else {
-		d.merge.Skip(d.job.Parent()) // the job's snapshot has its parent's files; merge them only if it is a dependency
+		d.merge.Skip(d.job.Parent()) // the job's snapshot already has the parent's files, so merge them only for a dependency
 		err = cmp.Or(d.addDependencies(ctx), d.addRetried(ctx, d.job))
 	}
 	if err != nil {
@@ -117,7 +117,7 @@ func (d *directory) reportRetries(ctx context.Context, dependency entropy.Depend
 	if up.ID != dependency.Job || up.FinishedAt == nil {
 		return nil
 	}
-	since := d.job.CreatedAt.Add(time.Millisecond) // exclude the members of the job's own array
+	since := d.job.CreatedAt.Add(time.Millisecond) // start just after the job's creation, to exclude the members of its own array
 	if up.FinishedAt.After(since) || d.job.Spec.RetryOf != "" {
 		since = *up.FinishedAt
 	}
@@ -207,7 +207,7 @@ func (d *directory) yieldToProject() error {
 		own := project[e.Path]
 		switch {
 		case slices.Contains(declined, e.Mark()):
-		case own != nil && own.Version() == e.Version(): // keep it, unless the submitter has made the file executable
+		case own != nil && own.Version() == e.Version(): // same content: drop the entry only if the submitter made the file executable
 			return e.Source != nil && e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
 			return false

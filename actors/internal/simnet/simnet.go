@@ -33,7 +33,7 @@ type Link struct {
 
 // Path is one direction of a link.
 type Path struct {
-	CutUntil time.Duration // messages that arrive before this time are lost
+	CutUntil time.Duration // the path is down until this time, and messages that arrive earlier are lost
 }
 
 // Heal ends the cuts in both directions.

@@ -1,6 +1,5 @@
-// Package tally counts the hard states that simulated histories reach: rare
-// situations, such as a crash between commit and reply. A run that never reaches
-// one proves nothing about it.
+// Package tally counts how often simulation runs reach rare states, such as a crash between commit and reply. The
+// counts show coverage: a run that never reaches a state proves nothing about it.
 package tally
 
 import (

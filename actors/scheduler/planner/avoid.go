@@ -58,8 +58,8 @@ func (p *Planner) withheld(n *node, e entry, now time.Time) string {
 	return ""
 }
 
-// withholds reports whether a worker should not get a group's first job now. If so, the next call to Reserve
-// triggers a recheck of the waiting workers, because the answer can change with time alone.
+// withholds reports whether worker n should not get the group's first job now; see withheld. The answer can change
+// merely because time passes. So after a refusal, the next call to Reserve has all waiting workers checked again.
 func (p *Planner) withholds(n *node, g *group, now time.Time) bool {
 	if p.withheld(n, g.jobs.first(), now) == "" {
 		return false
@@ -103,7 +103,7 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 		return p.prefersOtherHosts(e, waited)
 	}
 	if g.patient && waited < LongestWait.Seconds() {
-		return slices.ContainsFunc(p.nodes, func(o *node) bool { // a drained, unfit or restarting worker counts
+		return slices.ContainsFunc(p.nodes, func(o *node) bool { // wait even for a worker that is drained, unfit or restarting
 			present := o.worker.State == entropy.WorkerAlive || p.now-o.absent < restartWait.Seconds()
 			return o != n && present && o.able.has(g.index) && o.suspicion(g) == nil
 		})

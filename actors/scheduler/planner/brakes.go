@@ -14,10 +14,11 @@ import (
 // by the kinds of job ("works") that its brakes list.
 
 const (
-	// spareFragile is the default time for which a job that may have no retry left ("fragile") is not used to test a
-	// suspect worker.
+	// spareFragile is the default time for which a job that may have no retry left ("fragile") is kept off a worker on
+	// which similar jobs keep failing. After that, the job may be used to test whether the worker has recovered.
 	spareFragile = 10 * time.Minute
-	// maxSplit is how many kinds of job per tenant keep their own groups after their brakes have ended.
+	// maxSplit limits the kinds of job, per tenant, that stay in separate groups although no brake applies to them
+	// anymore.
 	maxSplit = 64
 
 	hurdleBraked = "braked" // jobs of this kind keep failing on the free worker
@@ -92,8 +93,9 @@ func (b *brakes) widen(reset bool) (changed bool) {
 	return changed
 }
 
-// class returns the part of k, a job's user and kind, that decides the job's group. It is zero for a tenant whose
-// groups are not split. All kinds that have no group of their own become brake.Other.
+// class returns the value of groupName.class for a job whose user and kind of job are k. Jobs of different classes are
+// queued separately, so that a brake can keep just some of them off a worker. If the tenant has had no brakes, all its
+// jobs have the zero class. Otherwise, the kinds that are not in b.split are merged into brake.Other.
 func (b *brakes) class(tenant string, k brake.Key) brake.Key {
 	switch works := b.split[tenant]; {
 	case works == nil:
@@ -112,7 +114,7 @@ func (p *Planner) regroup() {
 			moving = append(moving, e.number)
 		}
 	}
-	slices.Sort(moving) // so that a run can be repeated
+	slices.Sort(moving) // sorted, so that runs are reproducible
 	for _, number := range moving {
 		e := p.queued.entry(number)
 		name := e.group.name
@@ -121,8 +123,8 @@ func (p *Planner) regroup() {
 	}
 }
 
-// suspicion returns the brake under which the worker is suspected of making the group's jobs fail, or nil. The brake is
-// not necessarily enforced; see brakeOn.
+// suspicion reports whether jobs like the group's keep failing on this worker. It returns the brake that records those
+// failures, or nil. The brake is not necessarily enforced; see brakeOn.
 func (n *node) suspicion(g *group) *brake.Brake {
 	for _, b := range n.brakes {
 		if b.Tenant == g.tenant.name && b.Covers(g.name.class, g.gpus > 0 && (g.nodes != nil || g.needs[max(0, n.fits(g.needs))].gpu > 0)) {
@@ -197,7 +199,7 @@ func (p *Planner) braked(n *node, e entry, now time.Time) bool {
 		return false
 	case now.Before(b.Until):
 		return true
-	case g.nodes != nil: // a multi-node job waits for one pause at most: other hosts may not suit its members
+	case g.nodes != nil: // a multi-node job may start once the pause is over, because it may need this very host
 		return false
 	case n.probing(b, g), len(g.failedOn) > 0 && p.now-e.since < retryPatience(b).Seconds():
 		return true

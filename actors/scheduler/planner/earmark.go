@@ -81,8 +81,8 @@ func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.As
 	return marks
 }
 
-// takesEarmarks reports whether the worker may prefetch jobs. It may only if free capacity alone decides which jobs it
-// gets.
+// takesEarmarks reports whether the worker may prefetch jobs. It may not if special rules decide which jobs it gets: if
+// it is unschedulable, on probation, restricted or reserved, or runs jobs that lend or borrow slots.
 func (n *node) takesEarmarks() bool {
 	return n.worker.Schedulable() && n.worker.Probation == 0 && len(n.worker.Restrictions) == 0 && n.reserved == nil && n.loans == nil
 }
@@ -120,9 +120,10 @@ func (p *Planner) firstUnmarked(n *node) (best entry) {
 	return best
 }
 
-// outranked reports whether another job may have to start on a worker before e. Any job of another tenant counts,
-// because the order of tenants changes with every start. Within its own tenant, e may overtake only jobs that
-// have no higher priority and are earmarked or in its group.
+// outranked reports whether another queued job may have to start on worker n before e. Any job of another tenant that
+// could run there counts, because the fair-share order of tenants changes with every start. A job of the same tenant
+// counts if it is ahead of e in the queue. The exception is one with no higher priority that is already prefetched or
+// has the same requirements as e.
 func (p *Planner) outranked(n *node, e entry) bool {
 	for _, t := range p.order {
 		for _, g := range t.groups {
@@ -140,8 +141,8 @@ func (p *Planner) outranked(n *node, e entry) bool {
 	return false
 }
 
-// spareEarmark returns the job to give to worker n, for which e was chosen. If another worker has prefetched e, it
-// returns the next job that is not prefetched instead, provided that the two jobs are equivalent.
+// spareEarmark avoids taking away a job that another worker has prefetched. If e, the job chosen for worker n, is such
+// a job, it returns an equivalent job that nobody has prefetched, if there is one. Otherwise it returns e.
 func (p *Planner) spareEarmark(n *node, e entry) entry {
 	if !e.group.name.earmarked || n.earmarked[e.id()] != nil || !n.takesEarmarks() {
 		return e

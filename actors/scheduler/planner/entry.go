@@ -28,7 +28,7 @@ type record struct {
 // entry is a handle for one queued job. Two entries refer to the same job if their record pointers are equal. The
 // zero entry refers to no job.
 type entry struct {
-	_ [0]func() // forbids ==
+	_ [0]func() // makes comparing entries with == a compile error
 	*record
 	*extras // may be the shared noExtras; call index.own before modifying it
 	group   *group

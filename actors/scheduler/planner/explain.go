@@ -393,7 +393,7 @@ func (x *explainer) room() {
 // prioritize returns the command that puts the job first among its tenant's queued jobs, or as
 // far ahead as the highest priority allows. It returns "" if the job's priority is that high already.
 func (x *explainer) prioritize() string {
-	const usual = 50 // leaves room for more urgent jobs
+	const usual = 50 // the lowest priority to suggest; it leaves room for more urgent jobs
 	level, step := int64(x.e.level), int64(x.p.policy.AgingStepOrDefault())
 	needed := int64(usual)
 	for _, g := range x.g.tenant.groups {

@@ -92,7 +92,7 @@ func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 				case h == nil:
 					h = &entropy.Hurdle{Code: GPUAside, Text: fmt.Sprintf("%s of worker %s matches but is out of service: %s", d, o.worker.ID, d.Why()),
 						Fix: fmt.Sprintf("entropy worker resume %s --gpu %d", o.worker.ID, d.Index)}
-					if d.Lost || d.Aside == "" && d.Fault == d.Trusted { // resume would not help
+					if d.Lost || d.Aside == "" && d.Fault == d.Trusted { // "worker resume" would not return this GPU to service
 						h.Fix = "entropy workers --gpus"
 					} else if d.Aside == "" {
 						h.Text += "; reset or repair it first"

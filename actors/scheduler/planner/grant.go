@@ -16,11 +16,11 @@ import (
 // rules.
 
 const (
-	shortJob    = 1.0 // seconds that the jobs of a pool may take on average
-	grantAfter  = 4   // successes before the first grant
+	shortJob    = 1.0 // longest mean run time, in seconds, at which jobs are granted
+	grantAfter  = 4   // successes that a worker needs with a kind of job before it gets grants
 	grantSpan   = 0.3 // seconds of work queued in a pool, in addition to one job per slot
 	maxWaiting  = 512 // limit on the waiting grants of a pool
-	creditDecay = 0.5 // seconds in which the credit for a success falls to 1/e
+	creditDecay = 0.5 // time constant, in seconds, of the decay of pool.credit
 	poolMemory  = 2.0 // seconds after which successes no longer count
 )
 
@@ -42,17 +42,17 @@ func (e entry) kind() jobKind {
 
 // pool is a worker's grants of one kind, and its recent results with that kind.
 type pool struct {
-	kind    jobKind // zero for a pool that predates a restart; such a pool gets no more grants
+	kind    jobKind // zero for a pool restored after a restart; such a pool gets no more grants
 	number  uint32
 	node    *node
 	slots   int      // number of grants that hold capacity; at least 1 while any wait
-	widest  int      // the largest Grant.Slots among the grants that predate a restart
+	widest  int      // the largest Grant.Slots among the grants restored after a restart
 	waiting []*lease // the oldest first
 	level   int16    // priority of the newest waiting grant
 	key     int64    // sort key of that grant
 
-	successes int     // halved by a failure
-	credit    float64 // exponentially decayed count of successes, as of the last one
+	successes int     // number of recent successes; a failure at least halves it
+	credit    float64 // count of successes with exponential decay, as of the newest success
 	mean      float64 // mean run time of the successes, in seconds
 	last      float64 // time of the last success, in seconds since Planner.origin
 }
@@ -84,8 +84,8 @@ func (n *node) pool(k jobKind) *pool {
 	return nil
 }
 
-// window returns how many grants may wait in the pool. The term with o.credit limits that to about the number of jobs
-// that succeeded in the last second.
+// window returns how many jobs may wait in this local queue of a worker: one per slot, plus grantSpan seconds of work.
+// It is capped at maxWaiting, and at 2*o.credit, which is about the number of jobs that succeeded in the last second.
 func (o *pool) window() int {
 	return int(min(2*o.credit, float64(o.slots)*(1+grantSpan/max(o.mean, 1e-6)), maxWaiting))
 }
@@ -100,7 +100,8 @@ func (p *Planner) learn(l *lease, j *entropy.Job) {
 	}
 	o, t := l.node.pool(l.kind), j.LastAttempt()
 	if o == nil {
-		// Use the time, so that the number differs from those that the worker saw before a restart.
+		// Derive the pool number from the time, so that it differs from those that the worker got before the control
+		// plane restarted.
 		l.node.lastPool = max(l.node.lastPool+1, uint32(p.time().Unix()))
 		o = p.addPool(&pool{kind: l.kind, node: l.node, number: l.node.lastPool})
 	}

@@ -25,13 +25,13 @@ type group struct {
 	needs    []need
 	nodes    *entropy.Nodes // nil except for multi-node jobs
 	roles    []*role        // requirements of a multi-node job's members, by rank
-	gpus     entropy.Amount // the most GPUs that one job may need with its minimum number of members
+	gpus     entropy.Amount // the most GPUs that one job may need; for a multi-node job, at its minimum size
 	excluded []entropy.WorkerID
 	failedOn []entropy.WorkerID // workers that its jobs have failed on, and therefore avoid
-	patient  bool               // its jobs wait longer for another worker; see needsSecondWorker
+	patient  bool               // its jobs are on their last attempt and wait longer for a different worker
 	work     string             // name or array ID of the most recently added job; see workOf
 	jobs     jobHeap
-	searched time.Time // no new search for a worker to reserve starts before this time
+	searched time.Time // after a failed search for a worker to reserve, when to search again
 	waiting  int       // number of queued jobs, including those blocked by a concurrency key
 	why      string    // why its first job was waiting at the last [Planner.Note]
 }
@@ -50,8 +50,8 @@ type amount struct {
 }
 
 // magnitude returns the power-of-two bucket of a run timeout, or −1 if there is no timeout. Jobs in different buckets
-// go into different groups. Only a group's first job can be backfilled onto a reserved worker, so a short job would
-// otherwise be stuck behind a long one.
+// are queued in different groups. A short job may run on a worker that is reserved for another job (backfill), but only
+// if it is first in its group. In a shared group, it could be stuck behind a long job.
 func magnitude(runTimeout time.Duration) int {
 	if runTimeout == 0 {
 		return -1
@@ -68,8 +68,8 @@ type groupName struct {
 	preemptible, newFileRules     bool
 	fragile                       bool      // its jobs allow no retry
 	earmarked                     bool      // its jobs are prefetched by workers; see earmark.go
-	retry                         string    // for retries: the workers that they failed on, and what determines their wait for another
-	class                         brake.Key // user and kind of job, if some are kept off a worker; see brakes.go
+	retry                         string    // set for retries, to group those that avoid the same workers for the same length of time
+	class                         brake.Key // the jobs' user and kind, if failing jobs of the tenant are throttled; see brakes.class
 }
 
 func (n *groupName) compare(o *groupName) int {
@@ -197,7 +197,7 @@ func (p *Planner) drop(g *group) {
 			delete(w.takes, &g.needs[i])
 		}
 		if g.nodes != nil {
-			clear(w.takes) // the cache also has entries for the needs of the group's roles
+			clear(w.takes) // each member's requirements have cache entries too, so drop them all
 		}
 	}
 }

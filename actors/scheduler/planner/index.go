@@ -10,7 +10,7 @@ import (
 // for a million jobs where a map takes 65. It grows without rehashing the IDs, and has no pointers for the
 // garbage collector to scan. The zero index is empty.
 type index struct {
-	slots  []slot // invariant: the length is 0 or a power of two, and a quarter is free
+	slots  []slot // invariant: the length is 0 or a power of two, and at least a quarter is free
 	pages  []page
 	groups []*group // the entries' groups, by group.index
 	free   []uint32 // numbers of removed entries
@@ -19,7 +19,7 @@ type index struct {
 
 type page struct {
 	records *[pageEntries]record
-	extras  *[pageEntries]extras // nil until one of the records has any
+	extras  *[pageEntries]extras // nil until a record on this page needs extras
 }
 
 type slot struct {

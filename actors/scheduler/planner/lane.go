@@ -10,8 +10,8 @@ type limit struct {
 	array bool
 }
 
-// limitOf returns a job's limit. All members of an array share their concurrency key, so
-// a key is never weaker than the array's limit.
+// limitOf returns a job's concurrency limit. If an array member has a concurrency key, the array's own limit can be
+// ignored: all members share the key, so only one runs at a time anyway.
 func limitOf(s *entropy.JobSpec) limit {
 	switch {
 	case s.ConcurrencyKey != "":

@@ -12,7 +12,8 @@ import (
 // Jobs at the same depth always do, so each limit still holds for every depth. A lender never blocks the deepest
 // unfinished job, so trees cannot deadlock on these limits.
 
-// level is a job's position in its tree. The zero level is that of an ordinary job.
+// level describes a job's place in a tree of parent and child jobs: how many ancestors it has (depth), and whether it
+// lends its capacity to deeper jobs. An ordinary job has the zero level.
 type level struct {
 	depth int
 	lends bool
@@ -46,15 +47,17 @@ func (s *share) add(o share, sign int) {
 	s.jobs, s.slots, s.cpu = s.jobs+sign*o.jobs, s.slots+sign*o.slots, s.cpu+entropy.Amount(sign)*o.cpu
 }
 
-// loans sums the leases of job trees by depth, for one worker, queue, tenant or gate.
+// loans tracks the capacity that running parent and child jobs can share on one worker, or under one limit. held[d] is
+// the capacity held by such jobs at depth d of their tree. lent[d] is the part of it that deeper jobs may borrow.
 type loans struct {
 	held, lent [entropy.MaxDepth + 1]share
 	leases     int
-	cpuIndex   int // see Planner.resource; valid if any lease holds CPUs
+	cpuIndex   int // index of the CPU resource in node.free; valid if any lease holds CPUs
 }
 
-// credit returns the leased capacity that a job at level v may use anyway; see level.ignores. It returns zero for a nil
-// *loans.
+// credit returns how much of the capacity held by running jobs counts as free for a new job at tree position v. An
+// actor job shares its capacity with jobs deeper in a tree. So the new job may use what shallower jobs lend and, if it
+// is a lender itself, what deeper jobs hold. If b is nil, the result is zero.
 func (b *loans) credit(v level) (sum share) {
 	if b == nil || v == (level{}) {
 		return sum
@@ -69,7 +72,8 @@ func (b *loans) credit(v level) (sum share) {
 	return sum
 }
 
-// book adds a lease to the sums, or removes it if sign is −1. *sums is nil while it covers no lease.
+// book adds the capacity of lease l to *sums, or subtracts it if sign is −1. It allocates *sums for the first lease,
+// and resets it to nil when the last one is removed.
 func (p *Planner) book(sums **loans, l *lease, sign int) {
 	if *sums == nil {
 		*sums = new(loans)

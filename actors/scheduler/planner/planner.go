@@ -13,7 +13,7 @@ import (
 // for concurrent use.
 type Planner struct {
 	policy entropy.Policy
-	origin time.Time // now, week, noted and nextWeek are in seconds since this time
+	origin time.Time // the fields now, week, noted and nextWeek count seconds from this time
 	now    float64   // time of the latest call, in seconds since the origin
 	clock  float64   // fair-share virtual time of the tenant that was served last; see tenant
 	week   float64   // when this week began
@@ -36,10 +36,10 @@ type Planner struct {
 	waiting []*tenant // buffer for inOrder
 	queues  map[string]*queueState
 	keys    map[limit]*concurrency
-	below   []int // for each gate in the policy, the number of leases with a lower priority
+	below   []int // for each gate (slots reserved for a minimum priority), the number of leases below that priority
 
 	lenders   map[entropy.JobID]bool // actor jobs that lend their capacity to deeper jobs; see loans.go
-	gateLoans []*loans               // for each gate, the leases of job trees with a lower priority
+	gateLoans []*loans               // for each gate, the capacity that parent and child jobs below its priority can share
 
 	reservations  map[entropy.JobID]*node
 	block         *block   // the workers reserved for a multi-node job, or nil
@@ -50,13 +50,13 @@ type Planner struct {
 	lastIndex     int
 	idle          int // groups without jobs
 
-	wanted []string // keys of the data of the jobs that were queued since the last Settled
+	wanted []string // identifies the cacheable data of the jobs queued since the last Settled; see dataKeys
 
 	fresh []*group // groups that gained jobs since the last Settled
 	freed []*node  // workers that gained free capacity since then
 	all   bool     // a change since then may affect every worker
 
-	withholding bool // a worker was denied a job since the last Reserve; see avoid.go
+	withholding bool // since the last Reserve, a job was kept off a worker that had room; see avoid.go
 
 	earmarks earmarks
 	brakes   brakes

@@ -48,12 +48,12 @@ func (p *Planner) Reserve(now time.Time) {
 		searches++
 		if g.nodes != nil {
 			if p.block == nil && !p.reserveSeveral(g, at) {
-				return // later jobs must not keep reserving the workers that this one needs
+				return // stop, or jobs behind this one would keep reserving the workers that it needs
 			}
 			continue
 		}
 		n, start, ending := p.soonest(g)
-		if n == nil || ending <= 1 { // if only one job must end, the queue order suffices
+		if n == nil || ending <= 1 { // if one job's end makes enough room, no reservation is needed
 			g.searched = at.Add(time.Duration(len(p.nodes)) * time.Millisecond)
 			continue
 		}
@@ -170,8 +170,11 @@ func (p *Planner) mayBackfill(n *node, g *group, nd *need, now time.Time) bool {
 	m := n.trialCopy()
 	m.hold(&lease{amounts: nd.amounts, gpus: m.pickGPUs(nd)}, 1)
 	for _, l := range n.leases {
-		ended := l.since.Before(r.since)         // without a start time, assume that only the leases older than the reservation end
-		if !r.start.IsZero() || r.seats != nil { // a multi-node job keeps the capacity that is already free for it
+		// Decide whether l ends before the reserved job starts. If that time is unknown, a single-node job assumes that
+		// the leases older than its reservation end. A multi-node job assumes that none does, so that it keeps the
+		// capacity that is already free.
+		ended := l.since.Before(r.since)
+		if !r.start.IsZero() || r.seats != nil {
 			ended = !l.ends().IsZero() && !l.ends().After(r.start)
 		}
 		if ended {

@@ -16,7 +16,7 @@ import (
 type role struct {
 	spec  *entropy.JobSpec
 	needs []need
-	gpus  entropy.Amount // the most GPUs that any of the needs requests
+	gpus  entropy.Amount // the most GPUs that any of its alternative requirements asks for
 }
 
 // rolesOf returns the role of each member that a group's jobs may have.
@@ -57,7 +57,7 @@ type host struct {
 	node   *node
 	room   *node            // a copy of node that tracks the capacity left after the members placed so far
 	most   int              // how many members it may get
-	passes func(*need) bool // reports whether the worker's reservation allows a need; nil allows all
+	passes func(*need) bool // reports whether a member may run here despite another job's reservation; nil allows all
 	seats  []*seat
 	tried  bool // already visited in the search for the current member
 }
@@ -70,7 +70,7 @@ type seat struct {
 	held *lease
 }
 
-// take seats a member if there is room for it.
+// take places the member s on this host if there is room, and reports whether it did.
 func (h *host) take(s *seat) bool {
 	if len(h.seats) >= h.most || h.room.slots < 1 {
 		return false
@@ -129,7 +129,7 @@ func (s *seat) displace(other *seat, hosts []*host) bool {
 // seat places the given number of members of a group's job. A member that does not fit gets a seat with no host.
 func (g *group) seat(hosts []*host, members int) []*seat {
 	seats := make([]*seat, members)
-	var full *role // the last role that did not fit
+	var full *role // the last role that did not fit; further members with that role cannot fit either
 	for rank := range seats {
 		s := &seat{role: g.roles[rank]}
 		if seats[rank] = s; s.role == full {

@@ -20,7 +20,7 @@ type Ready struct {
 // Several is the placement of a multi-node job.
 type Several struct {
 	ID     entropy.JobID
-	Waited string // as in [Choice]
+	Waited string // why it waited, if that was for more than a few seconds
 	Places []Place
 }
 
@@ -88,7 +88,7 @@ func (p *Planner) HasSeveral() bool { return p.multiNodeJobs > 0 }
 func (p *Planner) remainingWait(e entry, members int) time.Duration {
 	g := e.group
 	wait := g.nodes.Wait.D()
-	if e.had > 0 && members > e.had { // it is restarting to grow, and has already waited once
+	if e.had > 0 && members > e.had { // it would get more hosts than in its last attempt, so do not make it wait again
 		wait = 0
 	}
 	if e.had == 0 || members < g.capacity(p.candidates(g)) { // more workers may be about to request jobs

@@ -31,7 +31,7 @@ type tenant struct {
 
 	base  float64 // the part of the virtual time that does not come from live leases
 	units float64 // slot equivalents held by live leases
-	since float64 // Σ units × start of live leases, in seconds since the origin
+	since float64 // sum of units × start time over live leases, in seconds since Planner.origin
 	turn  float64 // its virtual time at the last call to inOrder
 }
 

@@ -42,7 +42,7 @@ type node struct {
 	fresh    bool // it has gained free capacity since the last Settled
 
 	brakes []*brake.Brake
-	absent float64 // when it was lost or left, in seconds since Planner.origin
+	absent float64 // when the worker was lost or left the fleet, in seconds since Planner.origin
 
 	cached []string // identifies the data that its recent jobs used, the newest last; see dataKeys
 
@@ -71,13 +71,13 @@ type lease struct {
 	rank        int                  // member's rank in a multi-node job; 0 for the job's own lease
 	others      []*lease             // the other members' leases; set only on the job's own lease
 	group       *group               // set only for a multi-node job, which may grow
-	assignment  entropy.AssignmentID // "" until it is durable
+	assignment  entropy.AssignmentID // "" until the lease is recorded in the journal
 	version     uint64               // the job's version when the lease was last seen
 	node        *node
 	tenant      *tenant
 	queue       *queueState
 	key         limit
-	work        string // see workOf
+	work        string // the job's name, or else its array's ID
 	brakeKey    brake.Key
 	priority    int // as submitted
 	preemptible bool
@@ -85,7 +85,7 @@ type lease struct {
 	preempting  bool // preemption was requested
 	units       float64
 	since       time.Time
-	start       float64 // the since field, in seconds since Planner.origin
+	start       float64 // the same time as lease.since, in seconds from Planner.origin
 	runTimeout  time.Duration
 	amounts     []amount
 	gpus        []entropy.GPUShare
@@ -93,7 +93,7 @@ type lease struct {
 
 	kind  jobKind
 	pool  *pool // set only if the worker queues the job locally; see grant.go
-	waits bool  // queued in its pool, and holding no capacity yet
+	waits bool  // the job waits in the worker's local queue and holds no capacity yet
 }
 
 // ends returns the latest time at which the lease's job ends, or zero if it has no run timeout.

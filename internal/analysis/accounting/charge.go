@@ -115,14 +115,14 @@ func Charge(j *entropy.Job, h *History, now time.Time, add func(Key, Totals)) {
 		key.Worker = string(t.WorkerID)
 		spread(key, start, start, first, add)
 		last := lastEnd(&t, now)
-		if t.EndedAt != nil && last.After(*t.EndedAt) { // the reservations ended with the attempt
+		if t.EndedAt != nil && last.After(*t.EndedAt) { // idle hosts are not charged beyond the attempt's end
 			last = *t.EndedAt
 		}
 		for rank, host := range t.PerHost() {
 			key.Worker = string(host.WorkerID)
 			end := endOf(&t, &host, rank, now)
 			spread(key, start, end, totalsOf(&host, end.Sub(start)), add)
-			if host.End != entropy.EndLost && last.After(end) { // a host that finishes before the others keeps its reservation
+			if host.End != entropy.EndLost && last.After(end) { // a host that finishes early stays allocated, so charge its idle time
 				idle := totalsOf(&host, last.Sub(end))
 				idle[cpuUsed], idle[gpuUsed], idle[gpuMeasured] = 0, 0, idle[gpu]
 				spread(key, end, last, idle, add)
@@ -155,9 +155,9 @@ func endOf(t, host *entropy.Attempt, rank int, now time.Time) time.Time {
 	switch {
 	case host.EndedAt == nil:
 		return now
-	case host.Usage != nil && host.Usage.Wall > 0 && silent != nil: // the process may have outlived its lease
+	case host.Usage != nil && host.Usage.Wall > 0 && silent != nil: // the host lost contact and may have run past the recorded end
 		return t.StartedAt.Add(host.Usage.Wall.D())
-	case host.Usage != nil && host.Usage.Wall > 0: // an outage delays the recorded end time
+	case host.Usage != nil && host.Usage.Wall > 0: // the recorded end is too late if an outage delayed the report
 		return t.StartedAt.Add(min(host.EndedAt.Sub(*t.StartedAt), host.Usage.Wall.D()))
 	case silent != nil && host.End != entropy.EndSucceeded:
 		return *silent

@@ -29,7 +29,7 @@ func Summary(t *entropy.Attempt) (s entropy.Sample) {
 	u := t.Usage
 	if u != nil && u.Sampled != nil {
 		if s = *u.Sampled; s.Memory != nil {
-			s.Memory = new(max(*s.Memory, u.MaxRSS)) // the kernel also sees a peak between two samples
+			s.Memory = new(max(*s.Memory, u.MaxRSS)) // MaxRSS catches a peak that fell between two samples
 		}
 	}
 	if u != nil && u.UserCPU+u.SystemCPU > 0 {

@@ -86,11 +86,11 @@ type Brake struct {
 	Tenant string
 	User   ID
 	Works  Scope
-	GPUs   []int // the indexes of the affected GPUs; if nil, the brake applies to jobs without GPUs
+	GPUs   []int // the suspect GPUs, by index; if nil, the brake applies to jobs without GPUs
 
-	Until        time.Time // no job starts before this
+	Until        time.Time // end of the pause, during which not even a probe job starts
 	FragileUntil time.Time // like Until, for jobs that would not be retried after a failure
-	AllFragile   bool      // the failures are permanent even for jobs that allow retries
+	AllFragile   bool      // use FragileUntil for every job, because these failures are not retried
 
 	Failures    int    // the number of failed jobs that justify the brake
 	Quarantined bool   // the worker is also quarantined for these failures

@@ -62,8 +62,9 @@ func (m *Monitor) setBrake(r *record, on bool) {
 	}
 }
 
-// reviewStrikes drops the failures counted against a worker (strikes) that later evidence has explained. It compares
-// even a single strike with the other workers, because their failures may be forgotten by the time more strikes arrive.
+// reviewStrikes drops the failures counted against a worker (strikes) that later evidence has explained. It checks even
+// a single strike against the other workers' results at once. If it waited for more strikes, the failures elsewhere
+// that explain this one might be forgotten by then.
 func (m *Monitor) reviewStrikes(s *seat, now time.Time) {
 	for _, a := range s.running {
 		if r := a.record; !a.outlasted && len(r.Strikes) > 0 && now.Sub(a.started) >= r.outlasted() {
@@ -84,7 +85,7 @@ func (m *Monitor) reviewBrakes(now time.Time) {
 	for _, t := range m.tenants {
 		for _, s := range t.seats {
 			if m.reviewStrikes(s, now); s.haste.unsaved {
-				s.haste.unsaved, m.brakes = false, nil // invalidating the brakes causes the state to be saved
+				s.haste.unsaved, m.brakes = false, nil // a new brake set prompts the caller to save the state
 			}
 		}
 		t.failed = false
@@ -118,8 +119,9 @@ func (m *Monitor) probeSoon(w entropy.WorkerID, now time.Time) {
 	}
 }
 
-// quarantined handles a worker's new quarantine. The jobs that failed on the worker and await a retry get that attempt
-// refunded. The records whose failures raised the alarm are braked until the quarantine allows its first trial job.
+// quarantined handles a worker's new quarantine. For each job that failed there and awaits a retry, the failure no
+// longer counts against its retry limit. Jobs like those that caused the alarm are kept off the worker until the
+// quarantine allows its first trial job.
 func (m *Monitor) quarantined(s *seat, q *entropy.Restriction) {
 	for _, id := range slices.Sorted(maps.Keys(s.open)) {
 		m.out.Refunds = append(m.out.Refunds, Refund{id, s.open[id]})
@@ -132,8 +134,8 @@ func (m *Monitor) quarantined(s *seat, q *entropy.Restriction) {
 	}
 }
 
-// mirror updates the worker's quarantine from r, if r is part of the open alarm. It copies the pause between trial
-// jobs, the time of the next one, and the number that must still succeed.
+// mirror keeps a worker's quarantine in step with r, if r's failures are among those that caused it. It copies the
+// pause between trial jobs, the time of the next one, and the number that must still succeed.
 func (m *Monitor) mirror(r *record) {
 	if q := m.restriction(r.seat, entropy.RestrictQuarantined); q != nil && q.Probation > 0 && r.accused() {
 		next := *q

@@ -23,7 +23,8 @@ const (
 	together = 2 * time.Second
 	// maxPeers limits how many workers one comparison uses. In a larger fleet, it uses an arbitrary sample.
 	maxPeers = 32
-	// turned is the number of consecutive failures after which a peer's earlier successes are ignored.
+	// turned is the number of consecutive failures on another worker after which the jobs count as failing there too,
+	// whatever successes came before.
 	turned = 4
 	// streakLimit is a significance threshold: consecutive failures raise an alarm only if their probability by chance is
 	// below it.
@@ -102,10 +103,10 @@ func (r *record) excuse(peers []peer) {
 
 // finding compares the failures on a worker with its peers' results on the same work.
 type finding struct {
-	from                     int // index of the oldest outcome that record.share tested
+	from                     int // index in record.outcomes at which the compared attempts begin; set by record.share
 	blamed, failed, attempts int
 	peersFailed, peers       int
-	witnessed                bool // a similar job has run well elsewhere meanwhile
+	witnessed                bool // a similar job has run well elsewhere since the failures began
 	p, limit                 float64
 }
 
@@ -134,7 +135,8 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 			}
 			if f.peers++; o.failed() {
 				f.peersFailed++
-			} else if o.At.After(r.Strikes[0].At) && o.Assigned.After(notBefore) && !o.submitted.After(r.last().At) { // a newer job may have a fix
+			} else if o.At.After(r.Strikes[0].At) && o.Assigned.After(notBefore) && !o.submitted.After(r.last().At) {
+				// A job submitted after the last failure proves nothing, because it may contain a fix.
 				f.witnessed = true
 			}
 		}
@@ -167,7 +169,7 @@ func (r *record) share(peers func() []peer) (worst finding, found bool) {
 		}
 		failedWork[o.Work] = true
 		x := c
-		if c.blamed >= leastBlamed { // also count up to c.blamed-1 failures whose retries have not finished
+		if c.blamed >= leastBlamed { // failures that still await a retry are then likely the worker's fault too; count some
 			open := min(len(r.seat.open), c.blamed-1)
 			x.failed, x.attempts = c.failed+open, c.attempts+open
 		}

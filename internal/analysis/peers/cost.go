@@ -15,8 +15,9 @@ import (
 type loss struct {
 	Job  entropy.JobID
 	Name string
-	// Manual excludes the job from the suggested retry command. A retried actor would spawn its jobs again, a scheduled
-	// run may be outdated or overlap another, and the command accepts only job numbers.
+	// Manual excludes the job from the suggested retry command. It is set for an actor, which would spawn its jobs
+	// again, and for a scheduled run, which may be outdated or overlap another. It is also set for a job without a
+	// number, because the command lists jobs by number.
 	Manual bool `json:",omitempty"`
 }
 
@@ -59,7 +60,7 @@ func (r *record) loseAll() {
 // noteRetry records that the given job has been retried as a new job.
 func (m *Monitor) noteRetry(old entropy.JobID) {
 	if m.retried.add(old); len(m.braked) > 0 {
-		m.brakes = nil // invalidating the brakes causes the state to be saved
+		m.brakes = nil // a new brake set prompts the caller to save the state
 	}
 }
 

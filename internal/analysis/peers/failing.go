@@ -67,8 +67,8 @@ func (m *Monitor) succeeded(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	})
 }
 
-// eachFailure calls f with a job's failed attempts other than the attempt "before", at most once for each worker and owner.
-// It skips failures that an earlier alarm has already covered.
+// eachFailure calls f with a job's failed attempts, except the one passed as the second argument. It calls f at most
+// once for each record, and skips failures that an earlier alarm has already covered.
 func (m *Monitor) eachFailure(j *entropy.Job, before *entropy.Attempt, now time.Time, f func(*record, outcome)) {
 	var seen []*record
 	for i := range j.Attempts {

@@ -24,10 +24,10 @@ type haste struct {
 // alarm ends, so that those runs are not learned as normal when they are read from the journal again.
 type hastyWork struct {
 	Work          Work
-	Takes, Others time.Duration // the duration on this worker, and a lower bound for other workers
+	Takes, Others time.Duration // how long the jobs take on this worker, and at least how long on others
 	Last          time.Time
 	Over          bool // the worker is no longer under suspicion for this work
-	Unconfirmed   bool // see work.unconfirmed
+	Unconfirmed   bool // the suspicion rests only on older runs; no other worker has run these jobs since
 }
 
 const maxHastyWorks = 64

@@ -17,10 +17,10 @@ type Monitor struct {
 	tenants map[string]*tenant
 	running map[entropy.JobID]*attempt
 	works   works
-	streaks []streakCheck // oldest first
+	streaks []streakCheck // pending checks for implausibly fast workers, oldest first
 	swept   time.Time
 	out     Output
-	watched bool // see RequireHeartbeats
+	watched bool // a job counts as stalled only if heartbeats confirm it; see RequireHeartbeats
 
 	braked      []*record
 	brakes      *brake.Set // the cached result of Brakes; nil after a change
@@ -66,7 +66,7 @@ type seat struct {
 
 	records []*record
 	running []*attempt                             // the running attempts that can be compared with other workers
-	lost    []loss                                 // jobs that failed permanently, for the failing alarm
+	lost    []loss                                 // jobs that failed permanently here, which the "failing" alarm lists
 	slowAt  []brake.ID                             // the job groups that the "slow" alarm covers
 	open    map[entropy.JobID]entropy.AssignmentID // jobs that failed here and have not yet finished an attempt elsewhere
 	timings []timing                               // the newest maxTimings, oldest first

@@ -16,9 +16,9 @@ type pace struct {
 	ended    int64         // when the newest run ended, in Unix nanoseconds
 	job      entropy.JobID // the job of the newest run
 	number   uint64        // that job's number
-	streak   int           // the number of runs since the last implausible drop in duration
+	streak   int           // number of runs since the duration last dropped implausibly, or since the first run
 	since    int64         // when the first run of the streak started
-	hasty    bool          // its runs are implausibly short, and do not count as samples
+	hasty    bool          // its runs are implausibly short, so they are not learned as normal durations
 }
 
 const (
@@ -28,8 +28,8 @@ const (
 	instantFactor     = 10
 	instant           = 500 * time.Millisecond
 	leastReal         = 2 * time.Second
-	// unknownPace is how many times slower than the others a worker may be at a group of jobs, as long as it has not
-	// finished any of them.
+	// unknownPace multiplies the time after which a job counts as stuck, if its worker has never finished a similar
+	// job. The worker may simply be slower than the others.
 	unknownPace = 10
 )
 
@@ -90,7 +90,8 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			continue
 		}
 		between := func(x sample) bool { return x.worker != id && x.start > p.since && x.start < p.ended }
-		if p.ended < now.Add(-oldest).UnixNano() && !slices.ContainsFunc(w.samples, between) { // the jobs themselves may have become longer since
+		if p.ended < now.Add(-oldest).UnixNano() && !slices.ContainsFunc(w.samples, between) {
+			// All its short runs predate the long ones, so the jobs themselves may have become longer.
 			continue
 		}
 		if others, runs := w.othersTake(id, running, ages); runs >= 2 && implausible(p.longest(), others) {

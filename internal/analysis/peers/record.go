@@ -21,7 +21,7 @@ type outcome struct {
 	Verdict  verdict
 	Lost     *loss `json:",omitempty"` // set if the job failed permanently
 
-	submitted time.Time // zero for the runs of a schedule, which are all alike
+	submitted time.Time // when the job was submitted; zero for scheduled runs, which all have the same code
 }
 
 type verdict uint8
@@ -33,7 +33,7 @@ const (
 	retried  // it failed here, and has no result elsewhere yet
 	blamed   // it failed here, and the same job then succeeded elsewhere
 	untried  // it failed here, and the job ended without an attempt elsewhere
-	inRun    // like untried, but no peer has succeeded since the last such failure, so the jobs themselves may be broken
+	inRun    // like untried, but it failed right after similar jobs, with no success elsewhere in between
 	broken   // it failed here and elsewhere
 )
 
@@ -102,18 +102,18 @@ type record struct {
 	Owner   owner
 	Strikes []outcome  // oldest first, one for each job
 	Spared  []brake.ID // other job groups that have run well here since the first strike
-	Credit  int        // points earned by jobs that have run well since the last strike
+	Credit  int        // evidence of recovery since the last strike, in points; see fullCredit
 
 	Braked     bool
 	Pause      time.Duration // how long to wait after the last strike before a probe job
 	Until      time.Time
 	LostProbes int      // number of probe jobs that failed permanently
-	AllFragile bool     // see brake.Brake
+	AllFragile bool     // the last failure was final, although its job allowed retries
 	Trials     int      // how many jobs must succeed to end its alarm; 0 without an alarm
 	Doubtful   []string // the trial jobs that succeeded implausibly fast
 
 	seat     *seat
-	timeouts []timeout // the newest maxOutcomes of the last day
+	timeouts []timeout // attempts that timed out in the last day, at most maxOutcomes
 	outcomes []outcome // the newest maxOutcomes, oldest first
 	buffer   []outcome // reused backing array of outcomes, so that a success allocates nothing
 }

@@ -73,7 +73,7 @@ func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 		s.slowAt, m.brakes = slices.DeleteFunc(s.slowAt, func(id brake.ID) bool { return id == x.id }), nil
 	case r != nil && ratio < margin:
 		m.passed(s, *r, now)
-	case r != nil && (r.Probation < r.Trials || now.After(r.Until.Add(-r.Pause.D()/2))): // count an ordinary job as a trial
+	case r != nil && (r.Probation < r.Trials || now.After(r.Until.Add(-r.Pause.D()/2))): // still slow: count it as a failed trial
 		next := *r
 		next.Slowdown, next.Takes = round(math.Sqrt(r.Slowdown*ratio)), entropy.Duration(x.took)
 		m.relapsed(s, next, longestSlowPause, now)
@@ -144,7 +144,7 @@ func (s *seat) slowAlarm(w *work) *alarm {
 		}
 		newest := &timings[len(timings)-1]
 		if recent := s.peerDurations(newest, x.start); len(recent) < leastPeers || newest.took < slowFactor*recent[len(recent)/2] {
-			continue // the jobs themselves may have become slower
+			continue // recent runs elsewhere do not confirm it: the jobs themselves may be slower now
 		}
 		slices.Sort(ratios)
 		return s.newSlowAlarm(timings[i:], round(ratios[len(ratios)/2]), p, limit)

@@ -36,8 +36,8 @@ const (
 	// stuckZ is the z-score, in a log-normal model, beyond which an attempt counts as stuck. Real durations have a
 	// heavier tail than the model, so an alarm takes its p-value from norm.chance instead.
 	stuckZ = 5.6
-	// crowd is how many members of a new array must be running, with none finished, to suggest that an overdue member
-	// is not stuck and the array's jobs simply take longer.
+	// crowd is the number of running members at which an array with no finished member gets the benefit of the doubt.
+	// Its jobs may simply take longer than earlier ones with the same name, so overdue members are not restarted.
 	crowd = 3
 )
 
@@ -54,13 +54,13 @@ type norm struct {
 	runs         int
 	own          int // how many of those runs belong to this batch
 	longest      time.Duration
-	beyond       []*attempt // attempts stalled for longer than the longest run
+	beyond       []*attempt // attempts that have shown no progress for longer than the longest earlier run took
 	running      []*attempt
-	young        []*attempt // too young to be stuck, but old enough to compare other workers with
+	young        []*attempt // attempts too new to be stuck, used only to detect implausibly fast workers
 	overdue      []*attempt
 	alarmed      int
-	heavier      bool // several members of an array run, and none has finished
-	biased       bool // see onlyShortRunsEnded
+	heavier      bool // the array's jobs may just be longer than usual: several run, and none has finished
+	biased       bool // so far only the short runs may have finished, so the limit is too low
 }
 
 // normOf computes the usual duration of a job group, and the limit beyond which an attempt is stuck. It fits a
@@ -264,7 +264,8 @@ func (x *norm) patience(a *attempt) float64 {
 	switch p := x.work.paces[a.worker]; {
 	case p != nil:
 		return factor * max(1, float64(p.median())/float64(x.usual))
-	case len(x.running) == 1 && !a.job.MayRestartStuck() && x.usual >= instant: // a false alarm is harmless: there is only one, and no restart
+	case len(x.running) == 1 && !a.job.MayRestartStuck() && x.usual >= instant:
+		// Allow nothing for an unknown worker's speed: a mistake costs only one alarm, and no restart.
 		return factor
 	}
 	return factor * unknownPace

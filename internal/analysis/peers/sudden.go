@@ -13,7 +13,7 @@ import (
 type streakCheck struct {
 	work   Work
 	worker entropy.WorkerID
-	due    time.Time // by then, earlier runs have been loaded, and other workers may have run the work too
+	due    time.Time // when to check; the delay lets earlier runs load and other workers report theirs
 }
 
 // noteStreak schedules a [streakCheck] once a worker has enough similar runs in a row.

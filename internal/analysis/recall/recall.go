@@ -19,7 +19,7 @@ import (
 
 // Limits bounds a history.
 type Limits struct {
-	Events   int // total events, unless that would leave a series fewer than Least
+	Events   int // total number of events; exceeded if needed to let each series keep Least
 	Least    int // events that a series may always keep
 	Most     int // maximum events per series
 	PerKind  int // maximum series per entity kind; the most recently active are kept
@@ -79,7 +79,7 @@ type Summary struct {
 	series map[Series][]item
 	jobs   map[string][]item // the events after each job's submission
 	added  int
-	since  int // the value of the field added at the last trim
+	since  int // value of Summary.added at the last trim
 	reader skim.Reader
 	event  entropy.Event
 }
@@ -262,7 +262,7 @@ func Fragments(all []Entry) []bool {
 			shared[other], shared[e.Series] = true, true
 		}
 	}
-	whole := 0 // all shared series are complete from this entry on
+	whole := 0 // index from which no series that shares cases with another has lost entries
 	for series := range shared {
 		if size[series] == longest {
 			whole = max(whole, first[series])
