@@ -633,3 +633,16 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+func TestNoCompensationWithoutApproval(t *testing.T) {
+	for approval, mode := range map[bool]actions.CommandMode{true: actions.CommandAllow, false: actions.CommandAsk} {
+		l := newLife(t, `{"command":"c","on_failure":{"command":"undo"}}`)
+		l.a.State, l.a.Spec.Approval = actions.ActionFailed, approval
+		for _, l.a.Approver = range []string{"", "admin:a"} {
+			id, _, err := l.a.Compensation(func(string) actions.CommandPolicy { return actions.CommandPolicy{Mode: mode} }, l.now)
+			if err != nil || (id == "") != (l.a.Approver == "") {
+				t.Errorf("mode %s, approver %q: %q, %v", mode, l.a.Approver, id, err)
+			}
+		}
+	}
+}

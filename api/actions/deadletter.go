@@ -164,6 +164,9 @@ func (a *Action) Compensation(rule func(command string) CommandPolicy, now time.
 	if a.State != ActionFailed || a.Reason == FailedRejected || a.Spec.OnFailure == nil || a.Spec.DryRun {
 		return "", nil, nil
 	}
+	if (a.Spec.Approval || rule(a.Spec.Command).Mode == CommandAsk) && a.Approver == "" && len(a.Attempts) == 0 {
+		return "", nil, nil // it was never approved
+	}
 	id = derivedActionID("compensation", string(a.ID))
 	envelope, err := plain.Reworded(a.Request, map[string]any{"id": id, "ts": plain.Stored(now), "idempotency_key": nil, "causation_id": string(a.ID),
 		"correlation_id": cmp.Or(a.CorrelationID, string(a.ID)), "attrs": a.Spec.OnFailure, "source": core.Source{System: plain.System}})
