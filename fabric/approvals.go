@@ -1,6 +1,9 @@
 package fabric
 
 import (
+	"net/url"
+	"slices"
+
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -23,10 +26,29 @@ func (c *Control) openApprovals() error {
 	if err != nil {
 		return err
 	}
-	asker, err := approval.New(*conf, targets, c.Service(), identity.Derive(secret, "approvals"), c.tokens.Named, c.cfg.Logger)
-	if err != nil {
+	newAsker := func(ask ...string) (*approval.Asker, error) {
+		conf := *conf
+		conf.Ask = ask
+		return approval.New(conf, targets, c.Service(), identity.Derive(secret, "approvals"), c.tokens.Named, c.cfg.Logger)
+	}
+	if c.approvals, err = newAsker(conf.Ask...); err != nil {
 		return orders.SettingsError(err)
 	}
-	c.approvals = asker
-	return c.addRelay(outbox.Config{Barrier: c.cfg.pair.barrier, Name: "approvals", Sink: asker, Gather: relayInterval})
+	for i, target := range conf.Ask { // each target has its own relay, so that its outage delays no other target
+		if slices.Contains(conf.Ask[:i], target) {
+			continue
+		}
+		name := "approvals"
+		if i > 0 {
+			name += "-" + url.PathEscape(target)
+		}
+		asker, err := newAsker(target)
+		if err != nil {
+			return err
+		}
+		if err := c.addRelay(outbox.Config{Barrier: c.cfg.pair.barrier, Name: name, Sink: asker, Gather: relayInterval}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

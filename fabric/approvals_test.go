@@ -13,32 +13,49 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // proves A-5: a webhook receives an approval request, and can approve it over HTTP with only the URL in that request.
+// The request has the exact arguments, and arrives although another target is down.
 func TestApprovalByWebhook(t *testing.T) {
 	asked := make(chan string, 10)
-	pager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	pager := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/down" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		var m struct {
 			Fields struct {
-				Approve string `json:"approve"`
+				Approve string          `json:"approve"`
+				Args    json.RawMessage `json:"args"`
 			} `json:"fields"`
 		}
 		if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
 			t.Error(err)
 		}
+		if string(m.Fields.Args) != `{"n":9007199254740993}` {
+			t.Errorf("the arguments are %s", m.Fields.Args)
+		}
 		asked <- m.Fields.Approve
 	}))
 	defer pager.Close()
 	t.Setenv("APPROVALS_PAGER", pager.URL)
+	t.Setenv("APPROVALS_DOWN", pager.URL+"/down")
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{
-		Notify:    &notify.Config{Private: true, Targets: map[string]notify.Target{"pager": {Kind: notify.Webhook, URL: "env:APPROVALS_PAGER"}}},
-		Approvals: &approval.Config{Ask: []string{"pager"}, URL: "https://control.example.com"}}})
+		Notify: &notify.Config{Private: true, Targets: map[string]notify.Target{"pager": {Kind: notify.Webhook, URL: "env:APPROVALS_PAGER"},
+			"down": {Kind: notify.Webhook, URL: "env:APPROVALS_DOWN"}}},
+		Approvals: &approval.Config{Ask: []string{"down", "pager"}, URL: "https://control.example.com"}}})
 	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
-	if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(`{"id":"a1","event_type":"action.requested","attrs":{"command":"deploy","approval":true}}`)}); err != nil {
-		t.Fatal(err)
+	var link string
+	for _, id := range []string{"a0", "a1"} {
+		envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"deploy","args":{"n":9007199254740993},"approval":true}}`
+		if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(envelope)}); err != nil {
+			t.Fatal(err)
+		}
+		link = await.Value(t, "the approval request", asked)
 	}
-	at, err := url.Parse(<-asked)
+	at, err := url.Parse(link)
 	if err != nil || at.Host != "control.example.com" {
 		t.Fatalf("%v, %v", at, err)
 	}

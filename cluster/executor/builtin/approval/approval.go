@@ -199,8 +199,11 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 	if err != nil {
 		return executor.Invalidf("the message: %w", err)
 	}
+	// E-mail skips a greylisted recipient after ten attempts. The relay retries more often than an action does, so derive
+	// the attempt number from the request's age.
+	attempt := 1 + int(a.now().Sub(x.StoredAt)/(90*time.Second))
 	_, err = a.notify(ctx, &executor.Task{Log: a.logger, Event: entropy.Event{EntityID: x.Target, CorrelationID: x.CorrelationID},
-		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw}})
+		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw, Attempt: attempt}})
 	return err
 }
 

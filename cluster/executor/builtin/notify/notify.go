@@ -67,7 +67,7 @@ type args struct {
 	Text   string          `json:"text"`     // the human-readable message
 	Blocks json.RawMessage `json:"blocks"`   // Slack and SlackWebhook only
 	Thread string          `json:"thread"`   // Slack only: ts of the message to reply to
-	Fields map[string]any  `json:"fields"`   // Webhook only: sent along with the text
+	Fields exactFields     `json:"fields"`   // Webhook only: sent along with the text
 	Suppl  string          `json:"supplier"` // an alias of the "to" argument
 
 	recipient string // Email only: a single recipient that overrides Target.To
