@@ -98,7 +98,8 @@ func (s *Style) number(text string, x float64) (time.Time, error) {
 	if s.Unit != "" {
 		if s.Unit == Excel { // day 25569 is 1970-01-01
 			x -= 25569
-			return fromFloat(x, units[Excel]).In(time.UTC).Round(time.Millisecond), nil
+			t := fromFloat(x, units[Excel]).Round(time.Millisecond) // a wall clock time
+			return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), s.zone()).UTC(), nil
 		}
 		return exact(text, x, units[s.Unit])
 	}
