@@ -230,7 +230,9 @@ func omitter(t reflect.Type, options string) func(p unsafe.Pointer) bool {
 		return func(p unsafe.Pointer) bool { return len(*(*[]byte)(p)) == 0 }
 	case reflect.Pointer:
 		return func(p unsafe.Pointer) bool { return *(*unsafe.Pointer)(p) == nil }
-	case reflect.Int, reflect.Int64, reflect.Uint64:
+	case reflect.Int:
+		return func(p unsafe.Pointer) bool { return *(*int)(p) == 0 }
+	case reflect.Int64, reflect.Uint64:
 		return func(p unsafe.Pointer) bool { return *(*uint64)(p) == 0 }
 	case reflect.Bool:
 		return func(p unsafe.Pointer) bool { return !*(*bool)(p) }
