@@ -41,14 +41,14 @@ func TestChooseWhomToJoin(t *testing.T) {
 func TestSeedOnSeveralNetworks(t *testing.T) {
 	n := newNet()
 	there := start(t, n, "there", func(*Config) {})
-	other := "10.78.0.1:7601"
+	other := "127.78.0.1:1"
 	x := start(t, n, "x", func(c *Config) { c.Seeds = func() [][]string { return [][]string{{other, there.Address()}} } })
 	converged(t, []*node{x, there}, 2, 10*time.Second)
 	if again := x.missing(t.Context()); len(again) > 0 {
 		t.Errorf("who is there is still tried at %v", again)
 	}
-	alone := start(t, n, "alone", func(c *Config) { c.Seeds = func() [][]string { return [][]string{{other, "10.77.0.1:7601"}} } })
-	if all := alone.missing(t.Context()); !slices.Equal(all, []string{"10.77.0.1:7601", other}) {
+	alone := start(t, n, "alone", func(c *Config) { c.Seeds = func() [][]string { return [][]string{{other, "127.77.0.1:1"}} } })
+	if all := alone.missing(t.Context()); !slices.Equal(all, []string{"127.77.0.1:1", other}) {
 		t.Errorf("who is not there is tried at %v", all)
 	}
 }

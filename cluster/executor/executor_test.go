@@ -266,8 +266,8 @@ func TestSlots(t *testing.T) {
 	entered, gate := make(chan struct{}, 12), make(chan struct{})
 	for _, command := range []string{"a", "b", "c"} {
 		e.Handle(command, func(ctx context.Context, _ *executor.Task) (any, error) {
-			if n := now.Add(1); n > most.Load() {
-				most.Store(n)
+			for n, old := now.Add(1), most.Load(); n > old && !most.CompareAndSwap(old, n); {
+				old = most.Load()
 			}
 			defer now.Add(-1)
 			entered <- struct{}{}
