@@ -154,7 +154,7 @@ type StandbyJoin = core.StandbyJoin
 // See [core.StandbyInvitation].
 type StandbyInvitation = core.StandbyInvitation
 
-// WitnessOrder tells a worker to be the witness of a pair of control planes.
+// WitnessOrder tells a worker to be the witness of a pair of control planes: the third party that lets them fail over automatically.
 //
 // See [core.WitnessOrder].
 type WitnessOrder = core.WitnessOrder
@@ -331,7 +331,7 @@ const OutcomeUnknown = core.OutcomeUnknown
 
 // Package jobs.
 
-// ActorState is a value that an actor saves, and the position in its history that the value covers.
+// ActorState is a value that an actor saves, together with the last message and the last child's end that the value reflects.
 //
 // See [jobs.ActorState].
 type ActorState = jobs.ActorState
@@ -441,7 +441,7 @@ type ArrayRetries = jobs.ArrayRetries
 // See [jobs.RetryChanges].
 type RetryChanges = jobs.RetryChanges
 
-// SubmittedDependencies returns a job's dependencies as they were submitted, before the control plane made them follow the retries of arrays; see Dependency.RetryOf.
+// SubmittedDependencies returns a job's dependencies as they were submitted.
 //
 // See [jobs.SubmittedDependencies].
 func SubmittedDependencies(followed []Dependency) (submitted []Dependency) {
@@ -1314,7 +1314,7 @@ const (
 // See [jobs.ChildClaim].
 type ChildClaim = jobs.ChildClaim
 
-// ReceiveTimeout is a timeout that preceded a ChildClaim.
+// ReceiveTimeout records that an actor's receive returned without a message, before the actor made a ChildClaim.
 //
 // See [jobs.ReceiveTimeout].
 type ReceiveTimeout = jobs.ReceiveTimeout
@@ -1872,7 +1872,7 @@ const (
 	RestrictSlow        = jobs.RestrictSlow
 )
 
-// Restriction is a remedy that limits which of a tenant's jobs a worker receives.
+// Restriction limits which of a tenant's jobs a worker receives, because the worker has been failing them or running them slowly.
 //
 // See [jobs.Restriction].
 type Restriction = jobs.Restriction
@@ -1960,7 +1960,7 @@ const (
 // See [jobs.HeaderParent].
 const HeaderParent = jobs.HeaderParent
 
-// HurdleDeadlock is the Hurdle code for a job that needs resources held by parents that are waiting for children.
+// HurdleDeadlock is the Hurdle code for a job whose resources are held by parent jobs.
 //
 // See [jobs.HurdleDeadlock].
 const HurdleDeadlock = jobs.HurdleDeadlock
@@ -2075,7 +2075,7 @@ const (
 	WorkerEvacuate   = jobs.WorkerEvacuate
 )
 
-// WorkerOrigin describes where an agent runs, in terms that a copy of its data directory rarely shares.
+// WorkerOrigin holds details of an agent's data directory and host that usually change when the directory is copied.
 //
 // See [jobs.WorkerOrigin].
 type WorkerOrigin = jobs.WorkerOrigin
@@ -2262,7 +2262,7 @@ const (
 // See [actions.HurdleLateSuccess].
 const HurdleLateSuccess = actions.HurdleLateSuccess
 
-// ReplayForcer is implemented by services that can replay a dead letter despite a late success.
+// ReplayForcer is implemented by services that can replay a failed action's dead letter even if an executor later reported that the action had succeeded.
 //
 // See [actions.ReplayForcer].
 type ReplayForcer = actions.ReplayForcer
@@ -2957,7 +2957,7 @@ func ParseSignature(text string) (s Signature, err error) { return auth.ParseSig
 // See [auth.NamesContent].
 func NamesContent(urlPath string) bool { return auth.NamesContent(urlPath) }
 
-// HeaderRunKey carries the offer of a RunKey.
+// HeaderRunKey carries the Offer field of a RunKey, from which the control plane derives the shared key.
 //
 // See [auth.HeaderRunKey].
 const HeaderRunKey = auth.HeaderRunKey
@@ -3132,7 +3132,7 @@ const (
 	ScheduleDelete = schedules.ScheduleDelete
 )
 
-// ScheduleInfo is a schedule and its next nominal times.
+// ScheduleInfo is a schedule with the times of its next runs.
 //
 // See [schedules.ScheduleInfo].
 type ScheduleInfo = schedules.ScheduleInfo
@@ -3152,7 +3152,7 @@ const RecentJobs = schedules.RecentJobs
 // See [schedules.ScheduleService].
 type ScheduleService = schedules.ScheduleService
 
-// Missed describes consecutive nominal times that were not fired.
+// Missed describes consecutive scheduled runs that were skipped.
 //
 // See [schedules.Missed].
 type Missed = schedules.Missed

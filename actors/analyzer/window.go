@@ -35,18 +35,17 @@ type series struct {
 	summary baseline.Summary
 	lastP   float64 // p-value of the previous window
 
-	tested     bool          // counted in Analyzer.tested
-	relearning bool          // its baseline was reset to accept a change, so it may differ from its kind
-	opened     time.Time     // when the open deviation was raised; zero if none
-	channel    string        // the channel of that deviation
-	from       time.Time     // start of that deviation's first window
-	clean      int           // consecutive normal windows since then
-	span       time.Duration // minimum window duration; 0 means Config.MinSpan
-	repeats    int           // late and missing events since the last on-time one
-	absent     time.Time     // when the first of those became late; zero if none
-	missed     bool          // a missing event raised an alarm, and no user has accepted that as normal
-	mayEnd     bool          // a user accepted that cases may end at this step
-	crowd      crowd         // limits the reports of late and missing events
+	tested  bool          // counted in Analyzer.tested
+	opened  time.Time     // when the open deviation was raised; zero if none
+	channel string        // the channel of that deviation
+	from    time.Time     // start of that deviation's first window
+	clean   int           // consecutive normal windows since then
+	span    time.Duration // minimum window duration; 0 means Config.MinSpan
+	repeats int           // late and missing events since the last on-time one
+	absent  time.Time     // when the first of those became late; zero if none
+	missed  bool          // a missing event raised an alarm, and no user has accepted that as normal
+	mayEnd  bool          // a user accepted that cases may end at this step
+	crowd   crowd         // limits the reports of late and missing events
 
 	trace   sketch.Trace // durations over time, in milliseconds
 	mutedAt time.Time    // time of its first event in the current mute; zero if not muted
@@ -189,7 +188,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 			s.remember(r.Summary)
 		}
 		if s.ready() && !s.tested {
-			s.tested, s.relearning = true, false
+			s.tested = true
 			a.tested++
 		}
 		return
@@ -290,7 +289,7 @@ func (a *Analyzer) adopt(s *series, at time.Time) {
 	if s.tested {
 		a.tested--
 	}
-	s.tested, s.relearning = false, true
+	s.tested = false
 }
 
 // learnWindow adds a window to the baseline.

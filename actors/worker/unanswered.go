@@ -98,7 +98,7 @@ func (c *accepting) note(a *entropy.Assignment) {
 // forget removes the file of an assignment, if it has one.
 func (c *accepting) forget(id entropy.AssignmentID) {
 	if _, ok := c.ids.LoadAndDelete(id); ok {
-		_ = os.Remove(filepath.Join(c.dir, string(id))) // a leftover is harmless, because the ACK of an ended assignment is refused
+		_ = os.Remove(filepath.Join(c.dir, string(id))) // if the file stays, the next agent repeats the ACK, which is refused for an ended assignment
 	}
 }
 

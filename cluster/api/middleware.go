@@ -77,7 +77,7 @@ func (w *response) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	} else {
-		if w.pace == waiting { // each write of a stream may expose new state
+		if w.pace == waiting { // any write of a stream could show a change that the standby does not have yet
 			w.awaitStandby()
 		}
 		w.extendDeadline()

@@ -112,7 +112,7 @@ func (o *scancel) choose(ctx context.Context, s *session, refs []string) (chosen
 		chosen.records, chosen.unknown, err = s.findAll(ctx, refs, unfinished)
 	}
 	chosen.records = o.apply(chosen.records)
-	if len(refs) == 0 && len(o.states) == 0 && len(o.nodes) == 0 && o.signal == "" { // the other options select whole arrays
+	if len(refs) == 0 && len(o.states) == 0 && len(o.nodes) == 0 && o.signal == "" { // filters such as --user and --name apply to whole arrays
 		chosen.widenToArrays()
 	}
 	return chosen, err
