@@ -23,6 +23,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -90,6 +91,9 @@ func IsPaired(dir string) (bool, error) {
 	return r != nil, err
 }
 
+// replaceWait is how long a new standby waits for the control plane to notice that its previous standby has stopped.
+const replaceWait = 15 * time.Second
+
 // JoinPair makes a directory the synchronous standby of the client's control plane; [RunControl] then runs it. The
 // directory must be new, or that of an asynchronous standby. JoinPair returns [ErrPromoted] for a standby that has
 // taken over.
@@ -104,6 +108,11 @@ func JoinPair(ctx context.Context, client *entropy.Client, dir string) (err erro
 	}
 	id := rand.Text()
 	invitation, err := client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
+	for end := time.Now().Add(replaceWait); entropy.ErrorCode(err) == entropy.CodeConflict && time.Now().Before(end); {
+		if err = retry.Sleep(ctx, time.Second/2); err == nil {
+			invitation, err = client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
+		}
+	}
 	if err != nil {
 		return err
 	}
