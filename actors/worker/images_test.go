@@ -7,12 +7,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // registrations is a fake control plane that records the container label of every registration.
@@ -88,15 +90,26 @@ func imageJob() entropy.JobSpec {
 
 // imageAgent is a worker process that prints "ready" once its container job is running, and then waits to be killed.
 func imageAgent(dir string) {
-	f := newMemoryFabric()
-	f.submit("a", imageJob())
+	f := &registrations{fabric: newMemoryFabric()}
 	n, err := New(Config{DataDir: dir, Name: "w", Service: f, Slots: 1, Exec: true, ContainerRuntime: container.Podman})
 	if err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}
 	go func() {
+		var job *fakeJob
 		for range time.Tick(5 * time.Millisecond) {
+			var usable bool // the worker refuses the job until podman has answered, and the fake ignores labels
+			f.do(func() {
+				usable = slices.Contains(f.labels, container.Podman)
+				if job != nil && job.verdict != "" {
+					fmt.Printf("the job ended early: %+v, %+v\n", job.refusal, job.completion)
+					os.Exit(1)
+				}
+			})
+			if usable && job == nil {
+				job = f.submit("a", imageJob())
+			}
 			if _, err := os.Stat(filepath.Join(dir, "work", "a", "artifacts", "ready")); err == nil {
 				fmt.Println("ready")
 				return
@@ -120,6 +133,7 @@ func TestAgentKilledBesideContainer(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	defer time.AfterFunc(await.Within(5*time.Minute), func() { _ = cmd.Process.Kill() }).Stop()
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
 		t.Fatalf("agent: %q, %v", line, err)
 	}
