@@ -207,10 +207,10 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 	return err
 }
 
-// emailDetails describes everything that an approval allows, and how to respond.
+// emailDetails describes everything that an approval allows, and how to approve.
 func emailDetails(x *entropy.Action) string {
 	spec, _ := json.MarshalIndent(x.Spec, "", "  ") // it was decoded from JSON
-	return fmt.Sprintf("Tenant: %s\n%s\n\nApprove: entropy actions approve %s\nReject:  entropy actions reject %[3]s", tenantOf(x), spec, x.ID)
+	return fmt.Sprintf("Tenant: %s\n%s\n\nApprove: entropy actions approve %s", tenantOf(x), spec, x.ID)
 }
 
 func tenantOf(x *entropy.Action) string { return cmp.Or(x.Tenant, entropy.DefaultTenant) }
