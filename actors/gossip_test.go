@@ -105,7 +105,7 @@ func TestOpenClaimSpeaksForAWorker(t *testing.T) {
 		l.sys.Witness("w1", true)
 		l.pass(12 * time.Second)
 		l.want(id, entropy.Running)
-		l.pass(3500 * time.Millisecond) // the lease still expires
+		l.pass(3100 * time.Millisecond) // the lease still expires; the retry follows at least 500 ms later
 		l.want(id, entropy.Retrying)
 		l.pass(30 * time.Second)
 		l.answered(claim)
