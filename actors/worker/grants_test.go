@@ -210,6 +210,8 @@ func TestGrantsOfAKilledSupervisor(t *testing.T) {
 func grantedAgent(dir string) {
 	n, err := New(newGranting(newMemoryFabric(), dir, false).config())
 	if err == nil {
+		// Disable polling. A poll would give the queued jobs back to this process's fake if the kill came a second late.
+		n.slots.grants.opened = nil
 		err = n.Run(context.Background())
 	}
 	fmt.Fprintln(os.Stderr, err)
