@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -217,5 +218,29 @@ func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
 	stop()
 	if _, err := os.Stat(filepath.Join(snapshot, fabric.SupersededFile)); err != nil || !hasJob() {
 		t.Errorf("the control plane is not stopped (%v), or the job is lost (%v)", err, !hasJob())
+	}
+}
+
+// A control plane refuses a new standby until it notices that the previous one has stopped.
+func TestJoinPairRetriesAConflict(t *testing.T) {
+	t.Parallel()
+	var joins atomic.Int32
+	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set(entropy.HeaderAPI, "1")
+		switch {
+		case r.URL.Path != "/v1/standby/join":
+			json.NewEncoder(w).Encode(entropy.Status{ClusterID: "lab"})
+		case joins.Add(1) == 1:
+			w.WriteHeader(http.StatusConflict)
+			json.NewEncoder(w).Encode(map[string]any{"error": entropy.Errorf(entropy.CodeConflict, "already has a standby")})
+		default:
+			json.NewEncoder(w).Encode(entropy.StandbyInvitation{ID: "pair", Secret: make([]byte, 32)})
+		}
+	}))
+	defer control.Close()
+	err := fabric.JoinPair(t.Context(), dialTo(t, control.URL, entropy.ClientConfig{Token: "token"}), filepath.Join(t.TempDir(), "standby"))
+	if err != nil || joins.Load() != 2 {
+		t.Errorf("JoinPair returned %v after %d requests; want success after 2", err, joins.Load())
 	}
 }
