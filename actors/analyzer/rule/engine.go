@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
+	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/minheap"
 )
@@ -174,7 +175,7 @@ func (e *Engine) deviate(d *deviation, t time.Time, live bool) (orders []Order) 
 
 // remember records a deviation as open and adds it to its entity's history.
 func (e *Engine) remember(d *deviation, t time.Time) {
-	if d.Channel != analyzer.Unseen && d.Channel != analyzer.Transition && d.Channel != analyzer.Schedule { // these have no duration
+	if incident.Lasts(d.Channel, true) {
 		e.open(d, t)
 	}
 	tr, ok := e.trails.Peek(d.event.EntityID)

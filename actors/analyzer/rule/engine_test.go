@@ -503,6 +503,18 @@ rules:
 	}
 }
 
+// No recovery follows an anomaly without a duration, so it must not count as open.
+func TestInstantAnomaliesAreNotOpen(t *testing.T) {
+	w := newWorld(t, "rules: [{name: any, when: true, mode: suggest, do: {command: look}}]")
+	for _, channel := range []string{"unseen", "transition", "sequence", "schedule", "late"} {
+		w.deviate("order:1", "ship", channel)
+	}
+	w.settle()
+	if open := w.engine.openOf["order:1"]; len(open) != 1 || open["late"] != 1 {
+		t.Errorf("open anomalies: %v; want only the late one", open)
+	}
+}
+
 // BenchmarkSpells measures the cost of opening and ending a deviation while the same entity has thousands of others open.
 func BenchmarkSpells(b *testing.B) {
 	s, err := Parse(Standard())
