@@ -205,7 +205,7 @@ func (r *reading) short(a, b, c token, sep byte) error {
 	first, second := a.number(), b.number()
 	order := r.style.First
 	switch {
-	case sep == '.': // with dots the day comes first, everywhere
+	case sep == '.' && order != MonthFirst: // by convention, a date with dots has the day first
 		order = DayFirst
 	case first > 12:
 		order = DayFirst
