@@ -190,7 +190,8 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 		b.cfg.Logger.Warn("NATS cannot add replicas to this stream; delete it and restart the control plane to get them", "stream", s.name, "replicas", want.Replicas)
 	}
 	want.PersistMode = old.PersistMode // cannot be changed
-	want.AllowAtomicPublish = old.AllowAtomicPublish || want.AllowAtomicPublish && old.PersistMode == want.PersistMode
+	// NATS does not support atomic batches on async streams.
+	want.AllowAtomicPublish = old.AllowAtomicPublish || want.AllowAtomicPublish && old.PersistMode != jetstream.AsyncPersistMode
 	if _, err = b.js.UpdateStream(ctx, want); err != nil && ctx.Err() == nil && b.nc.IsConnected() {
 		b.cfg.Logger.Warn("cannot update a stream's configuration; leaving it unchanged", "stream", s.name, "error", err)
 		return false, nil
