@@ -38,15 +38,16 @@ func (c *Control) openApprovals() error {
 		if slices.Contains(conf.Ask[:i], target) {
 			continue
 		}
-		name := "approvals"
-		if i > 0 {
-			name += "-" + url.PathEscape(target)
+		name := "approvals-" + url.PathEscape(target)
+		cursor := c.dir.Join(cursorDir, name) // named after the target, so that reordering the list loses no request
+		if i == 0 {
+			name = "approvals" // existing alerts use this name
 		}
 		asker, err := newAsker(target)
 		if err != nil {
 			return err
 		}
-		if err := c.addRelay(outbox.Config{Barrier: c.cfg.pair.barrier, Name: name, Sink: asker, Gather: relayInterval}); err != nil {
+		if err := c.addRelay(outbox.Config{Barrier: c.cfg.pair.barrier, Name: name, Cursor: cursor, Sink: asker, Gather: relayInterval}); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
 // proves A-5: a webhook receives an approval request, and can approve it over HTTP with only the URL in that request.
@@ -79,4 +81,39 @@ func TestApprovalByWebhook(t *testing.T) {
 	if a, err := c.Service().Action(admin, "a1"); err != nil || a.Approver != "webhook:pager" || a.State != entropy.ActionRequested {
 		t.Errorf("%+v, %v", a, err)
 	}
+}
+
+// A target that was down still gets its request after the targets are reordered.
+func TestReorderedApprovalTargets(t *testing.T) {
+	asked := make(chan struct{}, 10)
+	pager := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/down":
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case "/repaired":
+			asked <- struct{}{}
+		}
+	}))
+	defer pager.Close()
+	dir := t.TempDir()
+	start := func(pathOfB string, ask ...string) (*fabric.Control, func()) {
+		t.Setenv("APPROVALS_A", pager.URL)
+		t.Setenv("APPROVALS_B", pager.URL+pathOfB)
+		return runBusControl(t, fabric.ControlConfig{DataDir: dir, Executors: all.Config{
+			Notify: &notify.Config{Private: true, Targets: map[string]notify.Target{"a": {Kind: notify.Webhook, URL: "env:APPROVALS_A"},
+				"b": {Kind: notify.Webhook, URL: "env:APPROVALS_B"}}},
+			Approvals: &approval.Config{Ask: ask, URL: "https://control.example.com"}}})
+	}
+	c, stop := start("/down", "a", "b")
+	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	envelope := `{"id":"a1","event_type":"action.requested","attrs":{"command":"deploy","approval":true}}`
+	if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(envelope)}); err != nil {
+		t.Fatal(err)
+	}
+	await.Until(t, "the delivery to a", func() bool {
+		return slices.ContainsFunc(c.Outbox(), func(s outbox.Stats) bool { return s.Name == "approvals" && s.Lag == 0 })
+	})
+	stop()
+	start("/repaired", "b", "a")
+	await.Value(t, "the delivery to b", asked)
 }

@@ -42,7 +42,10 @@ func (s *relaySet) run(ctx context.Context) {
 // addRelay creates a relay that copies journal events to conf.Sink. Call it before Run, with conf.Name, conf.Sink and
 // conf.Gather set.
 func (c *Control) addRelay(conf outbox.Config) error {
-	conf.Source, conf.Cursor, conf.Batch, conf.Logger = c.journal, c.dir.Join(cursorDir, conf.Name), relayBatch, c.cfg.Logger
+	conf.Source, conf.Batch, conf.Logger = c.journal, relayBatch, c.cfg.Logger
+	if conf.Cursor == "" {
+		conf.Cursor = c.dir.Join(cursorDir, conf.Name)
+	}
 	relay, err := outbox.New(conf)
 	if err != nil {
 		return err
