@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 )
 
 // The types of the analyzer's events that the engine reads.
@@ -141,6 +142,10 @@ func (e *Engine) environment(d *deviation, t time.Time) *env {
 	for channel, n := range e.openOf[d.event.EntityID] {
 		v.Open += n
 		v.Channels = append(v.Channels, channel)
+	}
+	if !incident.Lasts(d.Channel, true) { // an instantaneous deviation counts only while it is evaluated
+		v.Open++
+		v.Channels = append(v.Channels, d.Channel)
 	}
 	slices.Sort(v.Channels)
 	for _, a := range e.touched["e:"+d.event.EntityID] {

@@ -503,15 +503,15 @@ rules:
 	}
 }
 
-// No recovery follows an anomaly without a duration, so it must not count as open.
+// No recovery follows an anomaly without a duration, so it counts as open only in its own evaluation.
 func TestInstantAnomaliesAreNotOpen(t *testing.T) {
-	w := newWorld(t, "rules: [{name: any, when: true, mode: suggest, do: {command: look}}]")
+	w := newWorld(t, "rules: [{name: alone, when: 'open == 1 && channel in channels', mode: suggest, do: {command: look}}]")
 	for _, channel := range []string{"unseen", "transition", "sequence", "schedule", "late"} {
 		w.deviate("order:1", "ship", channel)
 	}
 	w.settle()
-	if open := w.engine.openOf["order:1"]; len(open) != 1 || open["late"] != 1 {
-		t.Errorf("open anomalies: %v; want only the late one", open)
+	if n := w.engine.Report(w.now).Rules[0].Matched; n != 5 {
+		t.Errorf("%d anomalies were the only open one, want all 5", n)
 	}
 }
 
