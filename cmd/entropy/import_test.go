@@ -167,3 +167,22 @@ func TestImportLook(t *testing.T) {
 		t.Error(b.stdout.String())
 	}
 }
+
+// Nothing is imported from a file whose day and month would be swapped.
+func TestImportChecksTheDateOrder(t *testing.T) {
+	for _, c := range []struct{ ambiguous, clear, times, want string }{
+		{"11.12.2025", "11.13.2025", "zone=UTC", "first=month"},
+		{"11/12/2025", "11/13/2025", "first=day", "first=month"},
+		{"12.11.2025", "13.11.2025", "first=month", "first=day"},
+	} {
+		b, in, file := importBench(t, "date,state\n"+c.ambiguous+",packed\n"+c.clear+",sent\n", "orders.csv")
+		code := b.run("import", "--time", "date", "--step", "state", "--times", c.times, file)
+		if code == exitOK || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--times "+c.want) {
+			t.Fatalf("%+v: exit code %d after %d requests: %s", c, code, len(in.calls), b.stderr.String())
+		}
+		code = b.run("import", "--time", "date", "--step", "state", "--times", c.want, file)
+		if code != exitOK || !strings.Contains(string(in.calls[0][0]), "2025-11-12T") {
+			t.Errorf("%+v: exit code %d, records %s", c, code, in.calls)
+		}
+	}
+}

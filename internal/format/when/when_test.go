@@ -93,3 +93,15 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// One column must never be read in both orders.
+func TestDateContradictsTheOrder(t *testing.T) {
+	for _, sep := range []string{".", "/", "-"} {
+		for first, date := range map[string]string{when.DayFirst: "11_13_2026", when.MonthFirst: "13_11_2026"} {
+			style, text := when.Style{First: first}, strings.ReplaceAll(date, "_", sep)
+			if got, err := style.Parse(text); err == nil || !strings.Contains(err.Error(), "with the "+first+" first") {
+				t.Errorf("%s with the %s first: %v, %v; want an error that names the order", text, first, got, err)
+			}
+		}
+	}
+}

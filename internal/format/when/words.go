@@ -204,9 +204,15 @@ func (r *reading) short(a, b, c token, sep byte) error {
 	r.year = century(c)
 	first, second := a.number(), b.number()
 	order := r.style.First
-	switch {
-	case sep == '.' && order != MonthFirst: // by convention, a date with dots has the day first
+	if order == "" && sep == '.' { // by convention, a date with dots has the day first
 		order = DayFirst
+	}
+	switch {
+	case first > 12 && second > 12: // invalid in either order
+	case first > 12 && order == MonthFirst:
+		return errors.New("which is not a valid date with the month first: check times.first")
+	case second > 12 && order == DayFirst:
+		return errors.New("which is not a valid date with the day first: check times.first")
 	case first > 12:
 		order = DayFirst
 	case second > 12:

@@ -3,12 +3,10 @@ package analysiscmd
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // Standard column names from XES, process mining tools and logs, best first. Comparison ignores case and punctuation.
@@ -29,10 +27,7 @@ var (
 		`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
 )
 
-var (
-	clockOnly = lazyregexp.New(`(?i)^\d{1,2}:\d\d(:\d\d([.,]\d+)?)? ?([ap]m)?$`)
-	slashDate = lazyregexp.New(`^\s*(\d{1,2})[/-](\d{1,2})[/-]\d\d`)
-)
+var clockOnly = lazyregexp.New(`(?i)^\d{1,2}:\d\d(:\d\d([.,]\d+)?)? ?([ap]m)?$`)
 
 // noColumn is the value of a flag such as --step or --case that tells the command not to use any column for that
 // purpose.
@@ -57,36 +52,6 @@ func boolToInt(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-// noteOrder notes whether a date such as 03/14/2025 has the day or the month first.
-func (f *field) noteOrder(s string) {
-	if m := slashDate().FindStringSubmatch(s); m != nil {
-		first, _ := strconv.Atoi(m[1]) // the pattern matches only digits
-		second, _ := strconv.Atoi(m[2])
-		f.slashes, f.dayFirst, f.monthFirst = true, f.dayFirst || first > 12, f.monthFirst || second > 12
-	}
-}
-
-// undecided reports whether the order of day and month is still ambiguous in some date field.
-func (l *preview) undecided() bool {
-	return slices.ContainsFunc(l.Fields, func(f field) bool { return f.slashes && f.isTime() && !f.dayFirst && !f.monthFirst })
-}
-
-// order returns the order of day and month in the time column, or "" if the values do not settle it.
-func (l *preview) order() string {
-	for i := range l.Fields {
-		switch f := &l.Fields[i]; {
-		case f.Use != "time":
-		case f.dayFirst && f.monthFirst:
-			l.doubt("the dates in %s have both the day and the month first", f.Name)
-		case f.dayFirst:
-			return when.DayFirst
-		case f.monthFirst:
-			return when.MonthFirst
-		}
-	}
-	return ""
 }
 
 func (f *field) isTime() bool { return f.filled > 0 && 10*f.time >= 9*f.filled }

@@ -201,6 +201,9 @@ func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name 
 	if err != nil {
 		return err
 	}
+	if err := checkDateOrder(a, o, name); err != nil {
+		return err
+	}
 	b := &batch{in: in, total: total, p: a.NewPatience(cli.SendPatience), rules: rules, a: a, file: filepath.Base(name), limit: firstBatch}
 	later, cancel := outlast(ctx, pipeGrace)
 	defer cancel()

@@ -50,8 +50,9 @@ type field struct {
 	cells        []string // the field's value in each sampled record
 	filled, time int
 
-	numbers, dates, clocks        int  // counts of numeric, date-only and time-only values
-	slashes, dayFirst, monthFirst bool // dates like 03/14/2025 were seen; some must have the day first; some the month
+	numbers, dates, clocks int    // counts of numeric, date-only and time-only values
+	dateSeparator          string // the separator in dates like 03/14/2025; empty if none was seen
+	dayFirst, monthFirst   bool   // some of these dates are valid only in this order
 }
 
 const (
@@ -156,7 +157,11 @@ func (f *field) add(v any, record int) {
 		}
 	}
 	f.seen[s]++
-	if t, err := new(when.Style).Parse(s); err == nil && t.Year() > 1970 && t.Year() < 2100 || err != nil && strings.Contains(err.Error(), "ambiguous") {
+	var style when.Style
+	if f.monthFirst && !f.dayFirst {
+		style.First = when.MonthFirst
+	}
+	if t, err := style.Parse(s); err == nil && t.Year() > 1970 && t.Year() < 2100 || err != nil && strings.Contains(err.Error(), "ambiguous") {
 		f.time++
 		f.dates += boolToInt(!strings.Contains(s, ":") && (notNumber != nil || len(s) == len("20060102")))
 	}
