@@ -1,6 +1,8 @@
 package fabric
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/url"
 	"slices"
 
@@ -26,30 +28,58 @@ func (c *Control) openApprovals() error {
 	if err != nil {
 		return err
 	}
-	newAsker := func(ask ...string) (*approval.Asker, error) {
+	newAsker := func(targets notify.Config, ask ...string) (*approval.Asker, error) {
 		conf := *conf
 		conf.Ask = ask
 		return approval.New(conf, targets, c.Service(), identity.Derive(secret, "approvals"), c.tokens.Named, c.cfg.Logger)
 	}
-	if c.approvals, err = newAsker(conf.Ask...); err != nil {
+	if c.approvals, err = newAsker(targets, conf.Ask...); err != nil {
 		return orders.SettingsError(err)
 	}
-	for i, target := range conf.Ask { // each target has its own relay, so that its outage delays no other target
-		if slices.Contains(conf.Ask[:i], target) {
-			continue
-		}
-		name := "approvals-" + url.PathEscape(target)
-		cursor := c.dir.Join(cursorDir, name) // named after the target, so that reordering the list loses no request
-		if i == 0 {
-			name = "approvals" // existing alerts use this name
-		}
-		asker, err := newAsker(target)
+	for _, route := range approvalRoutes(conf.Ask, targets.Targets) {
+		only := targets
+		only.Targets = map[string]notify.Target{route.targetName: route.target}
+		asker, err := newAsker(only, route.targetName)
 		if err != nil {
 			return err
 		}
-		if err := c.addRelay(outbox.Config{Barrier: c.cfg.pair.barrier, Name: name, Cursor: cursor, Sink: asker, Gather: relayInterval}); err != nil {
+		relay := outbox.Config{Barrier: c.cfg.pair.barrier, Name: route.outbox, Cursor: c.dir.Join(cursorDir, route.cursor), Sink: asker, Gather: relayInterval}
+		if err := c.addRelay(relay); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// approvalRoute is one destination of approval requests: a target, or one recipient of an e-mail target. Each has its
+// own relay, so that its outage delays no other.
+type approvalRoute struct {
+	outbox     string // the name in status and metrics
+	cursor     string // the file name; it depends only on the destination, so that reordering loses no request
+	targetName string
+	target     notify.Target
+}
+
+// approvalRoutes returns the distinct destinations of the targets named in ask.
+func approvalRoutes(ask []string, targets map[string]notify.Target) (routes []approvalRoute) {
+	add := func(r approvalRoute) {
+		if len(routes) == 0 {
+			r.outbox = "approvals" // existing alerts use this name
+		}
+		if !slices.ContainsFunc(routes, func(other approvalRoute) bool { return other.cursor == r.cursor }) {
+			routes = append(routes, r)
+		}
+	}
+	for _, name := range ask {
+		target, prefix := targets[name], "approvals-"+url.PathEscape(name)
+		if target.Kind != notify.Email {
+			add(approvalRoute{prefix, prefix, name, target})
+			continue
+		}
+		for i, to := range targets[name].To {
+			target.To = []string{to}
+			add(approvalRoute{fmt.Sprintf("%s/%d", prefix, i+1), fmt.Sprintf("%s-%.8x", prefix, sha256.Sum256([]byte(to))), name, target})
+		}
+	}
+	return routes
 }

@@ -2,8 +2,10 @@ package fabric_test
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/textproto"
 	"net/url"
 	"slices"
 	"strings"
@@ -116,4 +118,51 @@ func TestReorderedApprovalTargets(t *testing.T) {
 	stop()
 	start("/repaired", "b", "a")
 	await.Value(t, "the delivery to b", asked)
+}
+
+// A greylisted recipient delays no request to the other recipients.
+func TestApprovalWithAGreylistedRecipient(t *testing.T) {
+	t.Parallel()
+	server, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	mails := make(chan string, 10)
+	go func() {
+		for conn, err := server.Accept(); err == nil; conn, err = server.Accept() {
+			go greylistBob(textproto.NewConn(conn), mails)
+		}
+	}()
+	target := notify.Target{Kind: notify.Email, Server: server.Addr().String(), From: "lab@example.org", To: []string{"bob@example.org", "ann@example.org"}}
+	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{
+		Notify: &notify.Config{Private: true, Targets: map[string]notify.Target{"mail": target}}, Approvals: &approval.Config{Ask: []string{"mail"}}}})
+	admin := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	for _, id := range []string{"a0", "a1"} {
+		envelope := `{"id":"` + id + `","event_type":"action.requested","attrs":{"command":"deploy","approval":true}}`
+		if _, err := c.Service().RequestAction(admin, entropy.ActionRequest{Envelope: json.RawMessage(envelope)}); err != nil {
+			t.Fatal(err)
+		}
+		if mail := await.Value(t, "the e-mail", mails); !strings.Contains(mail, "ann@") || !strings.Contains(mail, "approve "+id) {
+			t.Errorf("want a request to ann for %s, got:\n%s", id, mail)
+		}
+	}
+}
+
+// greylistBob serves one SMTP connection, and accepts mail for everyone but bob.
+func greylistBob(c *textproto.Conn, mails chan<- string) {
+	defer c.Close()
+	c.PrintfLine("220 ready")
+	for line, err := c.ReadLine(); err == nil; line, err = c.ReadLine() {
+		reply := "250 ok"
+		switch {
+		case strings.Contains(line, "bob@"):
+			reply = "450 greylisted"
+		case line == "DATA":
+			c.PrintfLine("354 go on")
+			mail, _ := c.ReadDotBytes()
+			mails <- string(mail)
+		}
+		c.PrintfLine("%s", reply)
+	}
 }

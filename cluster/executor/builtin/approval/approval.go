@@ -199,12 +199,8 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 	if err != nil {
 		return executor.Invalidf("the message: %w", err)
 	}
-	// E-mail skips a greylisted recipient after ten attempts. The relay retries more often than an action does, so derive
-	// the attempt number from the request's age. The other recipients must keep at least half of the time to answer.
-	interval := min(90*time.Second, max(time.Millisecond, x.Deadline.Sub(x.StoredAt)/20))
-	attempt := 1 + int(a.now().Sub(x.StoredAt)/interval)
 	_, err = a.notify(ctx, &executor.Task{Log: a.logger, Event: entropy.Event{EntityID: x.Target, CorrelationID: x.CorrelationID},
-		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw, Attempt: attempt}})
+		Order: entropy.ActionOrder{ActionID: x.ID, Command: "notify_supplier", Args: raw, Attempt: 1}})
 	return err
 }
 

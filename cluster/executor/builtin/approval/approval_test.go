@@ -209,20 +209,3 @@ func TestAskOnlyTheTenantsTargets(t *testing.T) {
 		t.Errorf("%v, %v", w.bodies, err)
 	}
 }
-
-// The mail sender skips a greylisted recipient after ten attempts, which must be well before the action expires.
-func TestGreylistingEndsBeforeTheDeadline(t *testing.T) {
-	w := start(t)
-	var attempt int
-	w.notify = func(_ context.Context, task *executor.Task) (any, error) {
-		attempt = task.Order.Attempt
-		return "sent", nil
-	}
-	for age, skipped := range map[time.Duration]bool{0: false, 4 * time.Minute: false, 6 * time.Minute: true} {
-		stored := w.Asker.now().Add(-age)
-		err := w.send(t.Context(), &entropy.Action{StoredAt: stored, Deadline: stored.Add(10 * time.Minute)}, "pager")
-		if err != nil || (attempt > 10) != skipped {
-			t.Errorf("after %s of 10 minutes: attempt %d, %v", age, attempt, err)
-		}
-	}
-}
