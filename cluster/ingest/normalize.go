@@ -118,7 +118,7 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 		if r.Decode != "" && doc["id"] != nil && seen["kafka"] == nil {
 			doc[formerID] = deriveID(item, equal)
 		}
-		return n.finish(doc, &r.style, item, equal)
+		return n.finish(doc, new(when.Style), item, equal) // the rule has converted the time to RFC 3339
 	}
 	if doc == nil {
 		return o, false, errors.New("it is null and not a JSON object; a rule can discard it")

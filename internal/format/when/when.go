@@ -66,6 +66,9 @@ func (s *Style) Parse(text string) (time.Time, error) {
 			return time.Time{}, err
 		}
 		t, err := time.ParseInLocation(l, text, s.zone())
+		if err != nil { // a client may have converted the time already
+			t, err = time.Parse(time.RFC3339Nano, text)
+		}
 		if err != nil {
 			return t, fmt.Errorf("is %.40q, which does not match the format %s", text, s.Format)
 		}

@@ -40,6 +40,7 @@ func TestSpellings(t *testing.T) {
 		{when.Style{Zone: berlin}, "31.12.2025 15:05:06", at}, {when.Style{Zone: berlin}, "2025-12-31T14:05:06Z", at}, {when.Style{Zone: berlin}, "20251231150506", at},
 		{when.Style{First: when.DayFirst}, "03/04/2025", time.Date(2025, 4, 3, 0, 0, 0, 0, time.UTC)}, {when.Style{First: when.MonthFirst}, "03/04/25", time.Date(2025, 3, 4, 0, 0, 0, 0, time.UTC)},
 		{when.Style{First: when.MonthFirst}, "03.04.2025", time.Date(2025, 3, 4, 0, 0, 0, 0, time.UTC)}, {when.Style{First: when.MonthFirst}, "12.31.2025 14:05:06", at},
+		{when.Style{Format: "%d.%m.%Y"}, "2025-12-31T14:05:06Z", at},
 		{when.Style{}, "03.04.2025", time.Date(2025, 4, 3, 0, 0, 0, 0, time.UTC)},
 		{when.Style{Unit: when.Excel, Zone: berlin}, "46022.586875", at.Add(-time.Hour)},
 		{when.Style{Unit: when.Excel}, "46022.586875", at}, {when.Style{Unit: when.Days}, "20453", at.Truncate(24 * time.Hour)}, {when.Style{Unit: when.Seconds}, "0", time.Unix(0, 0)},
