@@ -176,7 +176,8 @@ func TestImportChecksTheDateOrder(t *testing.T) {
 		{"12.11.2025", "13.11.2025", "first=month", "first=day"},
 	} {
 		b, in, file := importBench(t, "date,state\n"+c.ambiguous+",packed\n"+c.clear+",sent\n", "orders.csv")
-		code := b.run("import", "--time", "date", "--step", "state", "--times", c.times, file)
+		_, _, earlier := importBench(t, "date,state\n"+c.ambiguous+",received\n", "earlier.csv")
+		code := b.run("import", "--time", "date", "--step", "state", "--times", c.times, earlier, file)
 		if code == exitOK || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "--times "+c.want) {
 			t.Fatalf("%+v: exit code %d after %d requests: %s", c, code, len(in.calls), b.stderr.String())
 		}

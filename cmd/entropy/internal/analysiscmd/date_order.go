@@ -19,6 +19,9 @@ func (f *field) noteOrder(s string) {
 		first, _ := strconv.Atoi(m[1]) // the pattern matches only digits
 		second, _ := strconv.Atoi(m[3])
 		f.dateSeparator, f.dayFirst, f.monthFirst = m[2], f.dayFirst || first > 12, f.monthFirst || second > 12
+		if f.clearDate == "" && max(first, second) > 12 {
+			f.clearDate = s
+		}
 	}
 }
 
@@ -43,25 +46,43 @@ func (l *preview) order() string {
 	return ""
 }
 
-// checkDateOrder refuses a file whose time column shows another order of day and month than the import would use.
-// Importing it would swap the two in every ambiguous date, and a second import would skip those records as duplicates.
-func checkDateOrder(a *cli.App, o *importOptions, name string) error {
-	if o.columns.time == "" || o.times["format"] != "" || name == "-" {
+// checkOrder returns an error if the time column contradicts the order of day and month that times sets or implies, and
+// none of its dates confirms that order. Reading such a file could swap the two in every ambiguous date.
+func (l *preview) checkOrder(times map[string]string) error {
+	for i := range l.Fields {
+		f, assumed, found := &l.Fields[i], times["first"], when.DayFirst
+		if f.Use != "time" || f.dayFirst == f.monthFirst || times["format"] != "" {
+			continue
+		}
+		if assumed == "" && f.dateSeparator == "." {
+			assumed = when.DayFirst
+		}
+		if f.monthFirst {
+			found = when.MonthFirst
+		}
+		if assumed != "" && assumed != found {
+			return cli.Usagef("%s: the date %.40q cannot have the %s first", l.File, f.clearDate, assumed).
+				WithHint("correct that date, or if all dates have the %s first, use --times first=%[1]s", found)
+		}
+	}
+	return nil
+}
+
+// checkDateOrder applies [preview.checkOrder] to all files before any is imported. A second import could not correct
+// swapped dates, because it skips the records as duplicates.
+func checkDateOrder(a *cli.App, o *importOptions, names []string) error {
+	if o.columns.time == "" {
 		return nil
 	}
-	var l *preview
-	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
-		l, _ = lookAt(a, o, name) // the import reports any error
-	}
-	if l == nil {
-		return nil
-	}
-	assumed := o.times["first"]
-	if assumed == "" && slices.ContainsFunc(l.Fields, func(f field) bool { return f.Use == "time" && f.dateSeparator == "." }) {
-		assumed = when.DayFirst
-	}
-	if found := l.order(); assumed != "" && found != "" && found != assumed {
-		return cli.Usagef("%s was not imported: its dates have the %s first, not the %s", name, found, assumed).WithHint("use --times first=%s", found)
+	for _, name := range names {
+		if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() || name == "-" { // a pipe can be read only once
+			continue
+		}
+		if l, _ := lookAt(a, o, name); l != nil { // the import reports any other error
+			if err := l.checkOrder(o.times); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -84,6 +84,9 @@ func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []strin
 	if err != nil {
 		return err
 	}
+	if err := checkDateOrder(a, o, args); err != nil {
+		return err
+	}
 	total := new(importCounts)
 	for _, name := range args {
 		if err := importFile(ctx, a, in, name, o, total); err != nil {
@@ -199,9 +202,6 @@ func fileError(name string, err error) error {
 func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name string, o *importOptions, total *importCounts) error {
 	rules, err := o.normalizer(name)
 	if err != nil {
-		return err
-	}
-	if err := checkDateOrder(a, o, name); err != nil {
 		return err
 	}
 	b := &batch{in: in, total: total, p: a.NewPatience(cli.SendPatience), rules: rules, a: a, file: filepath.Base(name), limit: firstBatch}

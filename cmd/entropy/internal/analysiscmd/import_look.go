@@ -53,6 +53,7 @@ type field struct {
 	numbers, dates, clocks int    // counts of numeric, date-only and time-only values
 	dateSeparator          string // the separator in dates like 03/14/2025; empty if none was seen
 	dayFirst, monthFirst   bool   // some of these dates are valid only in this order
+	clearDate              string // the first date that is valid in only one order
 }
 
 const (
@@ -232,6 +233,9 @@ func interpret(a *cli.App, l *preview, o *importOptions, name string, all []json
 	if c.time == "" {
 		l.Take = ""
 		return nil
+	}
+	if err := l.checkOrder(o.times); err != nil {
+		return err
 	}
 	if l.columns = c; o.times["first"] == "" && o.times["format"] == "" {
 		l.first = l.order()
