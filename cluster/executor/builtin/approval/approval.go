@@ -164,7 +164,7 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 			errs = append(errs, err)
 			continue
 		} else if err != nil {
-			a.logger.Error("cannot send an approval request", "action", id, "target", name, "error", err)
+			a.logger.Error("cannot send an approval request", "action", id, "target", name, "to", a.targets[name].To, "error", err)
 		}
 		a.asked[string(id)+"\n"+name] = true
 	}
