@@ -61,18 +61,7 @@ func (s *Style) Parse(text string) (time.Time, error) {
 		return time.Time{}, errors.New("is empty")
 	}
 	if s.Format != "" {
-		l, err := layout(s.Format)
-		if err != nil {
-			return time.Time{}, err
-		}
-		t, err := time.ParseInLocation(l, text, s.zone())
-		if err != nil { // a client may have converted the time already
-			t, err = time.Parse(time.RFC3339Nano, text)
-		}
-		if err != nil {
-			return t, fmt.Errorf("is %.40q, which does not match the format %s", text, s.Format)
-		}
-		return t.UTC(), nil
+		return s.formatted(text)
 	}
 	if len(text) > 18 && text[10] == 'T' {
 		if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
@@ -165,31 +154,4 @@ func (s *Style) compact(text string) (time.Time, bool) {
 	}
 	t, err := time.ParseInLocation(l, whole, s.zone())
 	return t, err == nil && t.Year() >= 1950 && t.Year() < 2150
-}
-
-// codes maps strftime directives to the layout elements of package time.
-var codes = map[byte]string{'Y': "2006", 'y': "06", 'm': "1", 'd': "2", 'e': "_2",
-	'H': "15", 'I': "3", 'M': "4", 'S': "5", 'p': "PM", 'b': "Jan", 'h': "Jan", 'B': "January",
-	'a': "Mon", 'A': "Monday", 'z': "-0700", 'Z': "MST", 'j': "002", 'T': "15:4:5", 'F': "2006-1-2", 'D': "1/2/06", 'R': "15:4", '%': "%"}
-
-// layout converts a strftime format to a layout for package time.
-func layout(format string) (string, error) {
-	// Drop fractions of a second: package time parses them anyway.
-	format = strings.NewReplacer("%S.%f", "%S", "%S,%f", "%S", "%S.%L", "%S", "%S.%3N", "%S").Replace(format)
-	var b strings.Builder
-	for i := 0; i < len(format); i++ {
-		if format[i] != '%' {
-			if format[i] >= '0' && format[i] <= '9' {
-				return "", fmt.Errorf("the format %q contains a digit; use directives such as %%d.%%m.%%Y %%H:%%M:%%S", format)
-			}
-			b.WriteByte(format[i])
-			continue
-		}
-		i++
-		if i == len(format) || codes[format[i]] == "" {
-			return "", fmt.Errorf("the format %q has an unknown %% directive; use directives such as %%d.%%m.%%Y %%H:%%M:%%S", format)
-		}
-		b.WriteString(codes[format[i]])
-	}
-	return b.String(), nil
 }

@@ -106,3 +106,22 @@ func TestDateContradictsTheOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestFormats(t *testing.T) {
+	berlin, _ := time.LoadLocation("Europe/Berlin")
+	for _, c := range []struct{ format, text, want string }{
+		{"%F %R %Z", "2026-05-03 14:00 CEST", "12:00"}, {"%F %R %Z", "2026-05-03 14:00 UTC", "14:00"}, {"%F %R %Z", "2026-05-03 14:00 GMT", "14:00"},
+		{"%F %R %Z", "2026-05-03 14:00 EST", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 +03", "unknown"}, {"%F %R %Z", "2026-05-03 14:00 GMT+3", "unknown"},
+		{"%F %R%z", "2026-05-03 14:00+03:00", "11:00"}, {"%F %R%z", "2026-05-03 14:00+0300", "11:00"}, {"%F %R%z", "2026-05-03 14:00+03", "11:00"},
+		{"%F %R%z", "2026-05-03 14:00Z", "14:00"}, {"%F %R %z %Z", "2026-05-03 14:00 -0500 EST", "19:00"},
+		{"%F %I:%M %p", "2026-05-03 02:00 pm", "12:00"}, {"%Y_%m_%d_%H", "2026_05_03_14", "12:00"},
+		{"%d/%M/%Y", "03/05/2026", "confuses"}, {"%F %H:%m", "2026-05-03 14:01", "confuses"}, {"%s", "1", "one of %AB"},
+	} {
+		style := when.Style{Format: c.format, Zone: berlin}
+		got, err := style.Parse(c.text)
+		if wantsTime := strings.Contains(c.want, ":"); wantsTime && got.Format("2006-01-02 15:04") != "2026-05-03 "+c.want ||
+			!wantsTime && (err == nil || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}
