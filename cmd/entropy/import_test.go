@@ -172,6 +172,7 @@ func TestImportLook(t *testing.T) {
 func TestImportChecksTheDateOrder(t *testing.T) {
 	for _, c := range []struct{ ambiguous, clear, times, want string }{
 		{"11.12.2025", "11.13.2025", "zone=UTC", "first=month"},
+		{"11.12.2025", "11.13.2025", "format=%d.%m.%Y", "first=month"},
 		{"11/12/2025", "11/13/2025", "first=day", "first=month"},
 		{"12.11.2025", "13.11.2025", "first=month", "first=day"},
 	} {
@@ -185,5 +186,17 @@ func TestImportChecksTheDateOrder(t *testing.T) {
 		if code != exitOK || !strings.Contains(string(in.calls[0][0]), "2025-11-12T") {
 			t.Errorf("%+v: exit code %d, records %s", c, code, in.calls)
 		}
+	}
+}
+
+func TestImportRulesWithTimes(t *testing.T) {
+	_, _, rules := importBench(t, `rules: [{name: r, match: {state: "*"}, event_type: order.seen, entity_id: "order:1", ts: "{date}"}]`, "rules.yaml")
+	b, in, file := importBench(t, "date,state\n11.12.2025,packed\n11.13.2025,sent\n", "orders.csv")
+	if code := b.run("import", "--normalize", rules, file); code == exitOK || len(in.calls) > 0 || !strings.Contains(b.stderr.String(), "cannot have the day first") {
+		t.Errorf("exit code %d after %d requests: %s", code, len(in.calls), b.stderr.String())
+	}
+	b.run("import", "--look", "--normalize", rules, "--times", "first=month", file)
+	if out := b.stdout.String(); !strings.Contains(out, "2025-11-12") || !strings.Contains(out, rules+" --times first=month") {
+		t.Errorf("the preview ignores --times:\n%s", out)
 	}
 }

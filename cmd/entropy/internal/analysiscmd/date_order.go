@@ -4,30 +4,35 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"time"
 
+	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // numericDate matches a date that begins with the day and the month, in either order.
-var numericDate = lazyregexp.New(`^\s*(\d{1,2})([./-])(\d{1,2})[./-]\d\d`)
+var numericDate = lazyregexp.New(`^\s*(\d{1,2})[./-](\d{1,2})[./-]\d\d`)
+
+// quotedDate matches such a date in JSON, where slashes may be escaped.
+var quotedDate = lazyregexp.New(`"\s*(\d{1,2})(\\?[./-])(\d{1,2})(\\?[./-]\d\d)`)
 
 // noteOrder notes whether a date such as 03/14/2025 has the day or the month first.
-func (f *field) noteOrder(s string) {
+func (f *field) noteOrder(s string, record []byte) {
 	if m := numericDate().FindStringSubmatch(s); m != nil {
 		first, _ := strconv.Atoi(m[1]) // the pattern matches only digits
-		second, _ := strconv.Atoi(m[3])
-		f.dateSeparator, f.dayFirst, f.monthFirst = m[2], f.dayFirst || first > 12, f.monthFirst || second > 12
+		second, _ := strconv.Atoi(m[2])
+		f.numericDates, f.dayFirst, f.monthFirst = true, f.dayFirst || first > 12, f.monthFirst || second > 12
 		if f.clearDate == "" && max(first, second) > 12 {
-			f.clearDate = s
+			f.clearDate, f.clearRecord = s, slices.Clone(record)
 		}
 	}
 }
 
 // undecided reports whether the order of day and month is still ambiguous in some date field.
 func (l *preview) undecided() bool {
-	return slices.ContainsFunc(l.Fields, func(f field) bool { return f.dateSeparator != "" && f.isTime() && !f.dayFirst && !f.monthFirst })
+	return slices.ContainsFunc(l.Fields, func(f field) bool { return f.numericDates && f.isTime() && !f.dayFirst && !f.monthFirst })
 }
 
 // order returns the order of day and month in the time column, or "" if the values do not settle it.
@@ -46,40 +51,46 @@ func (l *preview) order() string {
 	return ""
 }
 
-// checkOrder returns an error if the time column contradicts the order of day and month that times sets or implies, and
-// none of its dates confirms that order. Reading such a file could swap the two in every ambiguous date.
-func (l *preview) checkOrder(times map[string]string) error {
+// checkOrder returns an error if the dates of a field show one order of day and month, and the rules accept them only in
+// the other. The rules would then swap the two in every ambiguous date.
+func (l *preview) checkOrder(rules *ingest.Normalizer, now time.Time) error {
+	accepts := func(record []byte) bool {
+		_, _, err := rules.Normalize(record, now)
+		return err == nil
+	}
 	for i := range l.Fields {
-		f, assumed, found := &l.Fields[i], times["first"], when.DayFirst
-		if f.Use != "time" || f.dayFirst == f.monthFirst || times["format"] != "" {
+		f, found, assumed := &l.Fields[i], when.DayFirst, when.MonthFirst
+		if f.dayFirst == f.monthFirst {
 			continue
 		}
-		if assumed == "" && f.dateSeparator == "." {
-			assumed = when.DayFirst
-		}
 		if f.monthFirst {
-			found = when.MonthFirst
+			found, assumed = assumed, found
 		}
-		if assumed != "" && assumed != found {
+		if !accepts(f.clearRecord) && accepts(quotedDate().ReplaceAll(f.clearRecord, []byte(`"${3}${2}${1}${4}`))) {
 			return cli.Usagef("%s: the date %.40q cannot have the %s first", l.File, f.clearDate, assumed).
-				WithHint("correct that date, or if all dates have the %s first, use --times first=%[1]s", found)
+				WithHint("correct that date; if all dates have the %s first, use --times first=%[1]s, or change the format or rule that sets the order", found)
 		}
 	}
 	return nil
 }
 
-// checkDateOrder applies [preview.checkOrder] to all files before any is imported. A second import could not correct
-// swapped dates, because it skips the records as duplicates.
-func checkDateOrder(a *cli.App, o *importOptions, names []string) error {
-	if o.columns.time == "" {
-		return nil
+// checkDateOrder applies [preview.checkOrder] to all files before any is read. A second import could not correct swapped
+// dates, because it skips the records as duplicates.
+func checkDateOrder(a *cli.App, o *importOptions, names ...string) error {
+	readableOnce := func(name string) bool {
+		info, err := os.Stat(name)
+		return name == "-" || err == nil && !info.Mode().IsRegular()
 	}
 	for _, name := range names {
-		if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() || name == "-" { // a pipe can be read only once
+		if readableOnce(name) || readableOnce(o.rules) {
 			continue
 		}
-		if l, _ := lookAt(a, o, name); l != nil { // the import reports any other error
-			if err := l.checkOrder(o.times); err != nil {
+		rules, err := o.normalizer(name)
+		if rules == nil { // without an error, the control plane's rules apply
+			return err
+		}
+		if l, _ := lookAt(a, o, name); l != nil { // reading the file reports any other error
+			if err := l.checkOrder(rules, a.Now()); err != nil {
 				return err
 			}
 		}

@@ -84,7 +84,7 @@ func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []strin
 	if err != nil {
 		return err
 	}
-	if err := checkDateOrder(a, o, args); err != nil {
+	if err := checkDateOrder(a, o, args...); err != nil {
 		return err
 	}
 	total := new(importCounts)

@@ -51,9 +51,10 @@ type field struct {
 	filled, time int
 
 	numbers, dates, clocks int    // counts of numeric, date-only and time-only values
-	dateSeparator          string // the separator in dates like 03/14/2025; empty if none was seen
+	numericDates           bool   // dates like 03/14/2025 were seen
 	dayFirst, monthFirst   bool   // some of these dates are valid only in this order
 	clearDate              string // the first date that is valid in only one order
+	clearRecord            []byte // the record with that date
 }
 
 const (
@@ -96,7 +97,7 @@ func lookAt(a *cli.App, o *importOptions, name string) (*preview, error) {
 			l.Broken = append(l.Broken, "line "+strconv.Itoa(rec.Line)+": "+rec.Wrong)
 		case json.Unmarshal(rec.Data, &doc) == nil && doc != nil:
 			all = append(all, rec.Data)[:min(ruleSampleSize, len(all)+1)]
-			l.addRecord("", doc)
+			l.addRecord("", doc, rec.Data)
 		}
 	}
 	l.Broken = l.Broken[:min(len(l.Broken), 5)]
@@ -107,11 +108,11 @@ func lookAt(a *cli.App, o *importOptions, name string) (*preview, error) {
 }
 
 // addRecord adds the values of doc, including those of nested objects, to the field statistics.
-func (l *preview) addRecord(prefix string, doc map[string]any) {
+func (l *preview) addRecord(prefix string, doc map[string]any, record []byte) {
 	for _, name := range slices.Sorted(maps.Keys(doc)) {
 		v := doc[name]
 		if inner, ok := v.(map[string]any); ok && strings.Count(prefix, ".") < 3 {
-			l.addRecord(prefix+name+".", inner)
+			l.addRecord(prefix+name+".", inner, record)
 			continue
 		}
 		i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Name == prefix+name })
@@ -122,7 +123,7 @@ func (l *preview) addRecord(prefix string, doc map[string]any) {
 			l.Fields = append(l.Fields, field{Name: prefix + name, Examples: []string{}, seen: map[string]int{}})
 		}
 		if s, ok := v.(string); ok {
-			l.Fields[i].noteOrder(s)
+			l.Fields[i].noteOrder(s, record)
 		}
 		if !l.sampleFull {
 			l.Fields[i].add(v, l.Records-1)
@@ -195,8 +196,9 @@ func (l *preview) checkColumns(c columns, suffix string) error {
 // each built-in set, and finally generates a rule from the inferred column roles.
 func interpret(a *cli.App, l *preview, o *importOptions, name string, all []json.RawMessage) error {
 	understood := func(c ingest.Config) (n int) {
+		unknown := o.setTimes(&c.Times)
 		rules, err := ingest.New(c)
-		if err != nil {
+		if err != nil || unknown != nil {
 			return 0
 		}
 		l.Events = l.Events[:0]
@@ -213,15 +215,15 @@ func interpret(a *cli.App, l *preview, o *importOptions, name string, all []json
 	if err != nil {
 		return err
 	}
-	if l.Take = "entropy import " + name; o.columns == (columns{}) && 2*understood(given) > len(all) {
+	if l.Take = "entropy import " + o.timesFlags() + name; o.columns == (columns{}) && 2*understood(given) > len(all) {
 		if o.rules != "" {
-			l.Rules, l.Take = o.rules, "entropy import --normalize "+o.rules+" "+name
+			l.Rules, l.Take = o.rules, "entropy import --normalize "+o.rules+" "+o.timesFlags()+name
 		}
 		return nil
 	}
 	for _, ready := range ingest.ReadyNames() {
 		if c, _ := ingest.Ready(ready); o.columns == (columns{}) && 2*understood(c) > len(all) {
-			l.Rules, l.Take = ready, "entropy import --normalize "+ready+" "+name
+			l.Rules, l.Take = ready, "entropy import --normalize "+ready+" "+o.timesFlags()+name
 			return nil
 		}
 	}
@@ -234,7 +236,9 @@ func interpret(a *cli.App, l *preview, o *importOptions, name string, all []json
 		l.Take = ""
 		return nil
 	}
-	if err := l.checkOrder(o.times); err != nil {
+	if rules, err := (&importOptions{columns: c, times: o.times}).normalizer(name); err != nil {
+		return err
+	} else if err := l.checkOrder(rules, a.Now()); err != nil {
 		return err
 	}
 	if l.columns = c; o.times["first"] == "" && o.times["format"] == "" {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -112,12 +113,8 @@ func (o *importOptions) normalizer(file string) (*ingest.Normalizer, error) {
 	if err != nil {
 		return nil, err
 	}
-	for k, v := range o.times {
-		to := map[string]*string{"first": &c.Times.First, "zone": &c.Times.Zone, "unit": &c.Times.Unit, "format": &c.Times.Format}[k]
-		if to == nil {
-			return nil, cli.Usagef("--times: unknown key %q", k).WithHint("use first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
-		}
-		*to = v
+	if err := o.setTimes(&c.Times); err != nil {
+		return nil, err
 	}
 	switch {
 	case o.columns != (columns{}) && o.columns.time == "":
@@ -141,4 +138,25 @@ func (o *importOptions) try(file string, item []byte, now time.Time) error {
 		_, _, err = n.Normalize(item, now)
 	}
 	return err
+}
+
+// setTimes applies --times to t.
+func (o *importOptions) setTimes(t *ingest.Times) error {
+	for k, v := range o.times {
+		to := map[string]*string{"first": &t.First, "zone": &t.Zone, "unit": &t.Unit, "format": &t.Format}[k]
+		if to == nil {
+			return cli.Usagef("--times: unknown key %q", k).WithHint("use first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
+		}
+		*to = v
+	}
+	return nil
+}
+
+// timesFlags returns the --times flags for a suggested command, each followed by a space.
+func (o *importOptions) timesFlags() string {
+	var flags strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(o.times)) {
+		flags.WriteString("--times " + cli.ShellWords([]string{key + "=" + o.times[key]}) + " ")
+	}
+	return flags.String()
 }

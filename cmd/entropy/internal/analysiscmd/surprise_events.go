@@ -211,6 +211,9 @@ func (f *fileFlags) rules(a *cli.App, file string) (*ingest.Normalizer, error) {
 			a.Notef("%s: read with the built-in rules %s", file, l.Rules)
 		}
 	}
+	if err := checkDateOrder(a, &how, file); err != nil {
+		return nil, err
+	}
 	if n, err := how.normalizer(file); err != nil || n != nil {
 		return n, err
 	}
