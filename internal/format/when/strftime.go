@@ -14,13 +14,17 @@ func (s *Style) formatted(text string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
+	zone := s.zone()
+	if strings.HasSuffix(l, "Z") || strings.Contains(l, "UTC") || strings.Contains(l, "GMT") { // the format spells out the zone
+		zone = time.UTC
+	}
 	for _, offset := range []string{"Z0700", "Z07:00", "Z07"} {
-		t, err := time.ParseInLocation(strings.Replace(l, "Z0700", offset, 1), hideUnderscores(upperMeridiem(l, text)), s.zone())
+		t, err := time.ParseInLocation(strings.Replace(l, "Z0700", offset, 1), hideUnderscores(upperMeridiem(l, text)), zone)
 		if err != nil {
 			continue
 		}
 		// Package time reads an unknown abbreviation as UTC.
-		if name, _ := t.Zone(); !strings.Contains(l, "Z0700") && t.Location() != s.zone() && name != "UTC" && name != "GMT" {
+		if name, _ := t.Zone(); !strings.Contains(l, "Z0700") && t.Location() != zone && name != "UTC" && name != "GMT" {
 			return time.Time{}, fmt.Errorf("is %.40q, whose zone %q is unknown: set times.zone, or use %%z for an offset", text, name)
 		}
 		return t.UTC(), nil
