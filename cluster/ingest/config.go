@@ -46,8 +46,11 @@ type Times struct {
 	Zone   string `yaml:"zone"`   // zone for times without one, such as Europe/Berlin; "" means UTC
 }
 
-// or returns t with its empty fields filled from u.
+// or returns t with its empty fields filled from u, except for a format that would override t's order or unit.
 func (t Times) or(u Times) Times {
+	if t.First != "" || t.Unit != "" {
+		u.Format = ""
+	}
 	return Times{cmp.Or(t.Format, u.Format), cmp.Or(t.First, u.First), cmp.Or(t.Unit, u.Unit), cmp.Or(t.Zone, u.Zone)}
 }
 

@@ -200,3 +200,11 @@ func TestImportRulesWithTimes(t *testing.T) {
 		t.Errorf("the preview ignores --times:\n%s", out)
 	}
 }
+
+func TestImportPrefersTheOrderOfARule(t *testing.T) {
+	_, _, rules := importBench(t, `rules: [{name: r, match: {state: "*"}, event_type: order.seen, entity_id: "order:1", ts: date, times: {first: day}}]`, "rules.yaml")
+	b, in, file := importBench(t, "date,state\n03/04/2025,packed\n", "orders.csv")
+	if code := b.run("import", "--normalize", rules, "--times", "format=%m/%d/%Y", file); code != exitOK || !strings.Contains(string(in.calls[0][0]), "2025-04-03T") {
+		t.Errorf("exit code %d, records %s", code, in.calls)
+	}
+}
