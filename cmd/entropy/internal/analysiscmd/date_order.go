@@ -1,7 +1,6 @@
 package analysiscmd
 
 import (
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -15,7 +14,10 @@ import (
 // numericDate matches a date that begins with the day and the month, in either order.
 var numericDate = lazyregexp.New(`^\s*(\d{1,2})[./-](\d{1,2})[./-]\d\d`)
 
-// quotedDate matches such a date in JSON, where slashes may be escaped.
+// dottedDate matches such a date with dots and a full year, but not a version such as 1.14.20.
+var dottedDate = lazyregexp.New(`^\s*\d{1,2}\.\d{1,2}\.\d{4}\b`)
+
+// quotedDate matches a numericDate in JSON, where slashes may be escaped.
 var quotedDate = lazyregexp.New(`"\s*(\d{1,2})(\\?[./-])(\d{1,2})(\\?[./-]\d\d)`)
 
 // noteOrder notes whether a date such as 03/14/2025 has the day or the month first.
@@ -39,7 +41,7 @@ func (l *preview) undecided() bool {
 func (l *preview) order() string {
 	for i := range l.Fields {
 		switch f := &l.Fields[i]; {
-		case f.Use != "time":
+		case f.Use != "time", dottedDate().MatchString(f.clearDate): // dots imply the order
 		case f.dayFirst && f.monthFirst:
 			l.doubt("the dates in %s have both the day and the month first", f.Name)
 		case f.dayFirst:
@@ -67,7 +69,7 @@ func (l *preview) checkOrder(rules *ingest.Normalizer, now time.Time) error {
 			found, assumed = assumed, found
 		}
 		if !accepts(f.clearRecord) && accepts(quotedDate().ReplaceAll(f.clearRecord, []byte(`"${3}${2}${1}${4}`))) {
-			return cli.Usagef("%s: the date %.40q cannot have the %s first", l.File, f.clearDate, assumed).
+			return cli.Usagef("%s: in the field %q, %.40q cannot have the %s first", l.File, f.Name, f.clearDate, assumed).
 				WithHint("correct that date; if all dates have the %s first, use --times first=%[1]s, or change the format or rule that sets the order", found)
 		}
 	}
@@ -77,10 +79,6 @@ func (l *preview) checkOrder(rules *ingest.Normalizer, now time.Time) error {
 // checkDateOrder applies [preview.checkOrder] to all files before any is read. A second import could not correct swapped
 // dates, because it skips the records as duplicates.
 func checkDateOrder(a *cli.App, o *importOptions, names ...string) error {
-	readableOnce := func(name string) bool {
-		info, err := os.Stat(name)
-		return name == "-" || err == nil && !info.Mode().IsRegular()
-	}
 	for _, name := range names {
 		if readableOnce(name) || readableOnce(o.rules) {
 			continue

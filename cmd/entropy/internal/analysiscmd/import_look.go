@@ -160,7 +160,7 @@ func (f *field) add(v any, record int) {
 	}
 	f.seen[s]++
 	var style when.Style
-	if f.monthFirst && !f.dayFirst {
+	if f.monthFirst && !f.dayFirst && dottedDate().MatchString(s) {
 		style.First = when.MonthFirst
 	}
 	if t, err := style.Parse(s); err == nil && t.Year() > 1970 && t.Year() < 2100 || err != nil && strings.Contains(err.Error(), "ambiguous") {
@@ -247,7 +247,9 @@ func interpret(a *cli.App, l *preview, o *importOptions, name string, all []json
 	config := ingest.Config{Times: ingest.Times{First: cmp.Or(o.times["first"], l.first), Zone: o.times["zone"],
 		Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
-		err := (&importOptions{columns: c, times: o.times}).try(name, all[0], a.Now())
+		times := map[string]string{"first": l.first}
+		maps.Copy(times, o.times)
+		err := (&importOptions{columns: c, times: times}).try(name, all[0], a.Now())
 		return cli.Usagef("%s: %v", name, err).WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")
 	}
 	text, err := yaml.Marshal(ruleText(&config))

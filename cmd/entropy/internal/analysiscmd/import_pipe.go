@@ -123,3 +123,9 @@ func outlast(ctx context.Context, d time.Duration) (context.Context, func()) {
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, func() { cancel(context.Cause(ctx)) }) })
 	return later, func() { stop(); cancel(nil) }
 }
+
+// readableOnce reports whether name is standard input or a pipe, which a preview would consume.
+func readableOnce(name string) bool {
+	info, err := os.Stat(name)
+	return name == "-" || err == nil && !info.Mode().IsRegular()
+}

@@ -194,7 +194,7 @@ func (f *fileFlags) rules(a *cli.App, file string) (*ingest.Normalizer, error) {
 	if _, err := (&importOptions{times: how.times}).normalizer(file); err != nil {
 		return nil, err
 	}
-	if how.rules == "" && file != "-" {
+	if how.rules == "" && !readableOnce(file) {
 		l, err := lookAt(a, &how, file)
 		if err != nil {
 			return nil, err
