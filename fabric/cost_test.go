@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,21 +79,21 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 		})
 		runtime.ReadMemStats(&b)
 		// Jobs given back unstarted (more on a slow machine) each add two events and at most one job's allocations.
-		returned := returnedGrants(t, c, before.Seq)
+		all, returned := countJobEvents(t, c, before.Seq)
 		t.Logf("%.0f of %d grants came back", returned, n)
-		return (float64(status().Seq-before.Seq) - 2*returned) / float64(n), float64(b.Mallocs-a.Mallocs) / (float64(n) + returned)
+		return (all - 2*returned) / float64(n), float64(b.Mallocs-a.Mallocs) / (float64(n) + returned)
 	}
 	work(300) // warm up
 	events, allocs := work(1000)
 	t.Logf("a job costs %.2f events and %.0f allocations", events, allocs)
 	if events != eventsOfAJob || allocs > allocsOfAJob {
-		t.Errorf("a job costs %.2f events and %.0f allocations; allowed are %d and %d", events, allocs, eventsOfAJob, allocsOfAJob)
+		t.Errorf("a job costs %.3f events and %.0f allocations; allowed are %d and %d", events, allocs, eventsOfAJob, allocsOfAJob)
 	}
 }
 
-// returnedGrants counts how often a worker gave back an assigned job without starting it, in the events after the given
-// sequence number.
-func returnedGrants(t *testing.T, c *fabric.Control, after uint64) (n float64) {
+// countJobEvents counts the job events after the given sequence number, and those in which a worker gave back a job
+// without starting it. It skips other events, such as an executor's announcement, which may come at any time.
+func countJobEvents(t *testing.T, c *fabric.Control, after uint64) (all, returned float64) {
 	t.Helper()
 	for f := (entropy.EventFilter{}); ; {
 		page, err := c.Service().Events(t.Context(), f)
@@ -100,11 +101,15 @@ func returnedGrants(t *testing.T, c *fabric.Control, after uint64) (n float64) {
 			t.Fatal(err)
 		}
 		if len(page.Events) == 0 {
-			return n
+			return all, returned
 		}
 		for _, raw := range page.Events {
-			if e, err := entropy.DecodeJobEvent(raw); err == nil && raw.Seq > after && e.Attrs.Cause == entropy.CauseReturned {
-				n++
+			if raw.Seq <= after || !strings.HasPrefix(raw.Type, "job.") {
+				continue
+			}
+			all++
+			if e, err := entropy.DecodeJobEvent(raw); err == nil && e.Attrs.Cause == entropy.CauseReturned {
+				returned++
 			}
 		}
 		f.After = page.Next
