@@ -133,7 +133,7 @@ type modelJob struct {
 	array   entropy.JobID // the array that the job is a member of, if any
 	members []entropy.JobID
 	ran     bool // it has output, and an artifact if it succeeded
-	doomed  bool // a dependency did not succeed: neither it nor a retry of it may run
+	doomed  bool // a dependency did not succeed, so the job must not run
 	events  int
 	// Whether a prune was allowed to remove the job, its output or its files.
 	expired, outputExpired, filesExpired bool
@@ -270,7 +270,13 @@ func (m *model) retryJob(id entropy.JobID) {
 	j, err := m.control.Service().Retry(m.t.Context(), id, entropy.Operation{})
 	m.must(err)
 	m.t.Log("retry", id, "as", j.ID)
-	m.finish(j.ID, m.jobs[id].doomed)
+	doomed := m.jobs[id].doomed
+	needed := slices.DeleteFunc(slices.Clone(j.Spec.After), func(d entropy.Dependency) bool { return d.On == entropy.OnEnd })
+	if doomed && len(needed) > 0 { // the retry waits for the retries of its dependencies, which may have succeeded
+		m.t.Log("it waits for", j.Spec.After)
+		doomed = slices.ContainsFunc(needed, func(d entropy.Dependency) bool { return m.jobs[d.Job].state != entropy.Succeeded })
+	}
+	m.finish(j.ID, doomed)
 }
 
 // finish acts as the worker until a job or array has ended, and records the outcome in the model.
