@@ -87,7 +87,7 @@ func checkDateOrder(a *cli.App, o *importOptions, names ...string) error {
 		if rules == nil { // without an error, the control plane's rules apply
 			return err
 		}
-		if l, _ := lookAt(a, o, name); l != nil { // reading the file reports any other error
+		if l, _, err := sampleFile(a, o, name); err == nil { // reading the file reports any other error
 			if err := l.checkOrder(rules, a.Now()); err != nil {
 				return err
 			}

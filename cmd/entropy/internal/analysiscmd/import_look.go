@@ -74,9 +74,18 @@ func lookAtFiles(a *cli.App, o *importOptions, args []string) error {
 }
 
 func lookAt(a *cli.App, o *importOptions, name string) (*preview, error) {
+	l, all, err := sampleFile(a, o, name)
+	if err != nil || len(all) == 0 {
+		return l, err
+	}
+	return l, interpret(a, l, o, name, all)
+}
+
+// sampleFile returns statistics on the fields of a file, and up to ruleSampleSize of its first valid records.
+func sampleFile(a *cli.App, o *importOptions, name string) (*preview, []json.RawMessage, error) {
 	r, done, err := openRecords(a, name, o)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer done()
 	l := &preview{File: name, Format: r.Format, About: r.About(), Fields: []field{}, Events: []json.RawMessage{}}
@@ -87,7 +96,7 @@ func lookAt(a *cli.App, o *importOptions, name string) (*preview, error) {
 			break
 		}
 		if err != nil {
-			return nil, fileError(name, err)
+			return nil, nil, fileError(name, err)
 		}
 		var doc map[string]any
 		l.sampleFull = l.Records == sampleSize
@@ -101,10 +110,7 @@ func lookAt(a *cli.App, o *importOptions, name string) (*preview, error) {
 		}
 	}
 	l.Broken = l.Broken[:min(len(l.Broken), 5)]
-	if len(all) == 0 {
-		return l, nil
-	}
-	return l, interpret(a, l, o, name, all)
+	return l, all, nil
 }
 
 // addRecord adds the values of doc, including those of nested objects, to the field statistics.
