@@ -14,10 +14,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // proves S-5 attack 28: a control plane refuses to start if its data directory holds another cluster's journal. The
-// error names both clusters, and nothing is changed.
+// error names both clusters, and the journal's events stay as they were.
 func TestForeignJournal(t *testing.T) {
 	t.Parallel()
 	home, away := t.TempDir(), t.TempDir()
@@ -44,6 +45,13 @@ func TestForeignJournal(t *testing.T) {
 	_, err = fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: home, Listen: "127.0.0.1:0"})
 	if hinted(t, err, entropy.CodeConflict); err != nil && (!strings.Contains(err.Error(), names[home]) || !strings.Contains(err.Error(), names[away])) {
 		t.Errorf("%v names not both of %v", err, names)
+	}
+	original, err := journal.VerifyFile(t.Context(), filepath.Join(away, fabric.JournalFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := journal.VerifyFile(t.Context(), at); err != nil || got.ProblemCount > 0 || got.Seq != original.Seq {
+		t.Errorf("the refused journal: %+v, %v; want it intact up to event %d", got, err, original.Seq)
 	}
 }
 

@@ -102,7 +102,7 @@ func TestTokenLife(t *testing.T) {
 	}
 }
 
-// proves S-2: an invalid token spec is refused with a hint.
+// proves S-2: an invalid token spec is refused.
 func TestTokenSpec(t *testing.T) {
 	for name, s := range map[string]auth.TokenSpec{
 		"no role": {}, "worker": {Role: core.RoleWorker}, "negative": {Role: core.RoleJoin, Uses: -1}, "many": {Role: core.RoleJoin, Uses: auth.MaxTokenUses + 1},

@@ -136,7 +136,7 @@ func TestBadCredentials(t *testing.T) {
 	w.want(request{method: "GET", path: "/v1/status", token: a}, 200) // failures from an address do not lock out a valid token
 }
 
-// proves attack 30 at a small scale: failed authentications are rate limited, and the table of addresses is bounded.
+// proves attack 30 at a small scale: failed authentications are rate limited per address.
 func TestFailedAuthenticationBucket(t *testing.T) {
 	w, _ := memoryWorld(t)
 	statuses := map[int]int{}

@@ -154,7 +154,7 @@ func TestAJobFromSubmitToArtifactOverHTTP(t *testing.T) {
 	n.ok(t, "status")
 }
 
-// proves J-15 over real HTTP: an input arrives unchanged, and is not uploaded twice.
+// proves J-15 over real HTTP: an input arrives unchanged.
 func TestInputsOverHTTP(t *testing.T) {
 	n := newNetwork(t)
 	in := write(t, filepath.Join(t.TempDir(), "data.txt"), "some data")

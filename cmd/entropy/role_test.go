@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -161,7 +162,28 @@ func TestVerifyAsAPersonDoes(t *testing.T) {
 	}
 }
 
-// proves "a second signal ends at once", and that a waiting client exits with 128 plus the signal number.
+// proves that a second signal ends a command that is stuck in its shutdown. The test runs itself as that command.
+func TestSecondSignal(t *testing.T) {
+	const child = "STUCK_IN_SHUTDOWN"
+	if os.Getenv(child) != "" {
+		ctx, _, _ := untilSignal(t.Context())
+		fmt.Println("running")
+		<-ctx.Done()
+		fmt.Println("stopping")
+		select {}
+	}
+	cmd := exec.Command(os.Args[0], "-test.run=^TestSecondSignal$", "-test.timeout=5m")
+	cmd.Env = append(os.Environ(), child+"=1")
+	p := testbed.Start(t, cmd)
+	p.Await("running")
+	p.Signal(syscall.SIGINT)
+	p.Await("stopping")
+	if code := p.Stop(syscall.SIGTERM); code != 143 {
+		t.Errorf("exit code = %d, want 143", code)
+	}
+}
+
+// proves that a waiting client exits with 128 plus the signal number.
 func TestSignalsOfAClient(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts processes")

@@ -393,7 +393,10 @@ func TestTheNewNormal(t *testing.T) {
 	}
 	digest := r.engine.analyzer.Digest()
 	r.restart(at)
-	if again := r.engine.analyzer.Digest(); len(open()) > 0 || again == "" || digest == "" {
-		t.Error("a replay finds it open again")
+	if again := r.engine.analyzer.Digest(); again != digest {
+		t.Errorf("digest after a replay = %s, want %s", again, digest)
+	}
+	if left := open(); len(left) > 0 {
+		t.Errorf("open after a replay: %+v", left)
 	}
 }

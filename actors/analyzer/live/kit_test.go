@@ -22,7 +22,7 @@ type memory struct {
 	ids     map[string]bool
 	cursors map[string]uint64
 	changed chan struct{}
-	broken  error // the error that Record returns
+	broken  error // the error that Record returns for the analyzer's own events
 	refused int   // number of times Record returned that error
 }
 
@@ -74,7 +74,7 @@ func (m *memory) SetCursor(_ context.Context, name string, row uint64) error {
 func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observation, _ []entropy.DeadItem) (known []bool, ids []int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.broken != nil {
+	if m.broken != nil && len(events) > 0 && events[0].Origin == Origin {
 		m.refused++
 		return nil, nil, m.broken
 	}

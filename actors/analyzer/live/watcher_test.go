@@ -61,7 +61,7 @@ func caughtUp(w *Watcher, m *memory) func() bool {
 	return func() bool {
 		last, _ := m.Last(context.Background())
 		s := w.Stats()
-		return s.Row == last && s.State == entropy.EntropyLive
+		return s.Row == last && s.State == entropy.EntropyLive && s.Problem == ""
 	}
 }
 
@@ -79,17 +79,13 @@ func TestTheLedgerIsFull(t *testing.T) {
 			break
 		}
 	}
-	m.put(t, time.Now(), append(events[:len(events)/2:len(events)/2], gone...)...)
 	m.mu.Lock()
 	m.broken = errFull
 	m.mu.Unlock()
-	m.mu.Lock()
-	close(m.changed)
-	m.changed = make(chan struct{})
-	m.mu.Unlock()
+	m.put(t, time.Now(), append(events[:len(events)/2:len(events)/2], gone...)...)
 	until(t, "it says why it waits", func() bool {
 		st, err := w.Entropy(t.Context(), false)
-		return err == nil && strings.Contains(st.Problem, errFull.Error()) || len(m.all(t, entropy.EntropyDeviation)) > 0
+		return err == nil && strings.Contains(st.Problem, errFull.Error())
 	})
 	m.mu.Lock()
 	m.broken = nil
