@@ -50,7 +50,7 @@ func TestForeignJournal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := journal.VerifyFile(t.Context(), at); err != nil || got.ProblemCount > 0 || got.Seq != original.Seq {
+	if got, err := journal.VerifyFile(t.Context(), at); err != nil || got.ProblemCount > 0 || got.ClusterID != names[away] || got.Seq != original.Seq {
 		t.Errorf("the refused journal: %+v, %v; want it intact up to event %d", got, err, original.Seq)
 	}
 }

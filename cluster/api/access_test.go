@@ -139,12 +139,12 @@ func TestBadCredentials(t *testing.T) {
 // proves attack 30 at a small scale: failed authentications are rate limited per address.
 func TestFailedAuthenticationBucket(t *testing.T) {
 	w, _ := memoryWorld(t)
-	statuses := map[int]int{}
+	statuses, began := map[int]int{}, time.Now()
 	for range 100 {
 		resp, _ := w.do(request{method: "GET", path: "/v1/status", token: "guess"})
 		statuses[resp.StatusCode]++
 	}
-	if statuses[401] < 60 || statuses[401] > 80 || statuses[429] != 100-statuses[401] {
+	if refills := int(time.Since(began).Seconds()) + 1; statuses[401] < 60 || statuses[401] > 60+refills || statuses[429] != 100-statuses[401] {
 		t.Errorf("statuses %v, want 60 times 401, a few for the time passed, and then 429", statuses)
 	}
 	if n := strings.Count(w.log.String(), "request failed"); n > statuses[401] {

@@ -164,6 +164,9 @@ func TestVerifyAsAPersonDoes(t *testing.T) {
 
 // proves that a second signal ends a command that is stuck in its shutdown. The test runs itself as that command.
 func TestSecondSignal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a process")
+	}
 	const child = "STUCK_IN_SHUTDOWN"
 	if os.Getenv(child) != "" {
 		ctx, _, _ := untilSignal(t.Context())

@@ -22,8 +22,8 @@ type memory struct {
 	ids     map[string]bool
 	cursors map[string]uint64
 	changed chan struct{}
-	broken  error // the error that Record returns for the analyzer's own events
-	refused int   // number of times Record returned that error
+	broken  error                 // the error that Record returns for the analyzer's own events
+	refused []entropy.Observation // the events that Record refused with that error
 }
 
 func newMemory() *memory {
@@ -75,7 +75,7 @@ func (m *memory) Record(_ context.Context, at time.Time, events []entropy.Observ
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.broken != nil && len(events) > 0 && events[0].Origin == Origin {
-		m.refused++
+		m.refused = append(m.refused, events...)
 		return nil, nil, m.broken
 	}
 	for i := range events {

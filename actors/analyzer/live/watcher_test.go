@@ -59,8 +59,8 @@ func until(t *testing.T, what string, f func() bool) {
 
 func caughtUp(w *Watcher, m *memory) func() bool {
 	return func() bool {
+		s := w.Stats() // before Last, which then includes the rows that the watcher wrote itself
 		last, _ := m.Last(context.Background())
-		s := w.Stats()
 		return s.Row == last && s.State == entropy.EntropyLive && s.Problem == ""
 	}
 }
@@ -91,6 +91,13 @@ func TestTheLedgerIsFull(t *testing.T) {
 	m.broken = nil
 	m.mu.Unlock()
 	until(t, "it goes on", caughtUp(w, m))
+	m.mu.Lock()
+	for i := range m.refused {
+		if id := m.refused[i].Event.ID; !m.ids[id] {
+			t.Errorf("the refused event %s was never written", id)
+		}
+	}
+	m.mu.Unlock()
 	found := m.all(t, entropy.EntropyDeviation)
 	if len(found) == 0 {
 		t.Fatal("nothing was found")
