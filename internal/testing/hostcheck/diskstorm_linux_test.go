@@ -75,7 +75,8 @@ var diskFaults = map[string]diskFault{
 	},
 	"crash loop": func(p *pairLab, victim string, _ *rand.Rand) func() {
 		p.kill(victim)
-		loop := p.hosts[victim[:1]].Start(victim, "sh -c 'until test -e calm; do timeout -s KILL 2 "+p.commands[victim]+"; done; rm calm'")
+		// Without --foreground, timeout kills itself too, and so returns before the process has released its port.
+		loop := p.hosts[victim[:1]].Start(victim, "sh -c 'until test -e calm; do timeout --foreground -s KILL 2 "+p.commands[victim]+"; done; rm calm'")
 		await.Until(p, "the plane to lose the lead", func() bool {
 			return victim == "w1" || slices.Contains([]string{"primary", "alone"}, p.role(partner[victim]))
 		})
