@@ -10,8 +10,9 @@ import (
 // delegate receives memberlist's callbacks. They run under memberlist's lock, so it only copies data and never calls
 // back into memberlist (hashicorp/memberlist#237).
 type delegate struct {
-	meta atomic.Pointer[[]byte]
-	box  *mailbox
+	instance string // the local memberlist instance that makes the callbacks
+	meta     *atomic.Pointer[[]byte]
+	box      *mailbox
 }
 
 var (
@@ -56,7 +57,7 @@ func (d *delegate) put(n *memberlist.Node, gone bool) {
 	if err != nil && !gone {
 		return // NotifyAlive has already rejected this node
 	}
-	d.box.put(sighting{instance: n.Name, meta: said, address: n.Address(), gone: gone})
+	d.box.put(sighting{observer: d.instance, instance: n.Name, meta: said, address: n.Address(), gone: gone})
 }
 
 // AckPayload implements memberlist.PingDelegate.
@@ -64,5 +65,5 @@ func (d *delegate) AckPayload() []byte { return nil }
 
 // NotifyPingComplete implements memberlist.PingDelegate.
 func (d *delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
-	d.box.put(sighting{instance: n.Name, rtt: max(rtt, 1)})
+	d.box.put(sighting{observer: d.instance, instance: n.Name, rtt: max(rtt, 1)})
 }

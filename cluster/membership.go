@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -18,9 +19,10 @@ import (
 
 // Membership runs this node's gossip and tracks the cluster's members. It is safe for concurrent use.
 type Membership struct {
-	cfg      Config
-	delegate *delegate
-	keyring  *memberlist.Keyring
+	cfg     Config
+	meta    atomic.Pointer[[]byte] // the encoded announcement
+	box     *mailbox
+	keyring *memberlist.Keyring
 
 	mu       sync.Mutex
 	roster   *roster
@@ -54,8 +56,8 @@ func Open(cfg Config) (*Membership, error) {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	m := &Membership{cfg: cfg, delegate: &delegate{box: newMailbox()}, keyring: keyring, roster: newRoster(), nudge: make(chan struct{}, 1), stop: stop}
-	m.delegate.meta.Store(&meta)
+	m := &Membership{cfg: cfg, box: newMailbox(), keyring: keyring, roster: newRoster(), nudge: make(chan struct{}, 1), stop: stop}
+	m.meta.Store(&meta)
 	if err := m.create(); err != nil {
 		stop()
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "gossip on %s: %v", cfg.Listen, err).
@@ -71,7 +73,7 @@ func Open(cfg Config) (*Membership, error) {
 // create starts a memberlist instance under a new, unique name.
 func (m *Membership) create() error {
 	instance := m.cfg.Node.ID + "." + entropy.NewID()
-	conf, err := m.cfg.memberlist(instance, m.delegate)
+	conf, err := m.cfg.memberlist(instance, &delegate{instance: instance, meta: &m.meta, box: m.box})
 	if err != nil {
 		return err
 	}
@@ -115,10 +117,14 @@ func (m *Membership) pump(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.delegate.box.ready:
+		case <-m.box.ready:
 		}
-		for _, s := range m.delegate.box.take() {
+		for _, s := range m.box.take() {
 			m.mu.Lock()
+			if m.outdated(&s) {
+				m.mu.Unlock()
+				continue
+			}
 			self := s.instance == m.instance
 			if self {
 				s.rtt = 0
@@ -235,7 +241,7 @@ func (m *Membership) Leave() {
 	list := m.current()
 	meta, err := (announcement{Node: m.cfg.Node, Leaving: true}).encode()
 	if list != nil && err == nil {
-		m.delegate.meta.Store(&meta)
+		m.meta.Store(&meta)
 		if err := list.UpdateNode(announceWithin); err != nil {
 			m.cfg.Logger.Debug("gossip: the leave was not heard", "error", err)
 		}

@@ -87,7 +87,7 @@ func (m *Membership) move(ctx context.Context) {
 	m.shutdown()
 	m.mu.Lock()
 	delete(m.roster.members, m.instance)
-	m.list, m.unheard = nil, map[string]bool{}
+	m.list, m.instance, m.unheard = nil, "", map[string]bool{}
 	for _, x := range m.roster.list() {
 		m.unheard[x.Instance] = true
 	}
@@ -109,6 +109,15 @@ func (m *Membership) failUnseen() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for instance := range m.unheard {
-		m.delegate.box.put(sighting{instance: instance, gone: true})
+		m.box.put(sighting{instance: instance, gone: true})
 	}
+}
+
+// outdated reports whether a notification must be ignored after an address change. memberlist reports only changes, so
+// it would never correct a live member that the roster has wrongly marked as failed. The caller holds the lock.
+func (m *Membership) outdated(s *sighting) bool {
+	if s.observer == "" {
+		return !m.unheard[s.instance] // the member reappeared while the notification was queued
+	}
+	return s.observer != m.instance // an instance's suspicion timers still fire after its shutdown
 }

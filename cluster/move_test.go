@@ -6,8 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/entropy-fabric/entropy"
 )
+
+// seenSinceMove reports whether x has seen the other node since x changed its address.
+func (x *node) seenSinceMove(other *node) bool {
+	x.Membership.mu.Lock()
+	defer x.Membership.mu.Unlock()
+	return !x.unheard[other.instance]
+}
 
 // proves C-2: a node that rejoins at a new address is never reported as gone. It finds the other nodes again, and still
 // detects one that died during the move.
@@ -45,11 +54,7 @@ func TestMove(t *testing.T) {
 	if b.count("a", entropy.MemberFailed)+b.count("a", entropy.MemberLeft) > 0 {
 		t.Error("b was told that a went")
 	}
-	until(t, 20*time.Second, func() bool {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return !a.unheard[b.instance]
-	}, func() string { return "a has not heard of b again" })
+	until(t, 20*time.Second, func() bool { return a.seenSinceMove(b) }, func() string { return "a has not heard of b again" })
 	a.failUnseen()
 	a.await(t, "c", entropy.MemberFailed, 20*time.Second)
 	if a.count("b", entropy.MemberFailed) > 0 {
@@ -57,6 +62,30 @@ func TestMove(t *testing.T) {
 	}
 	// Other nodes may still gossip about the moved node's old address.
 	until(t, 20*time.Second, func() bool { return a.living() == 2 }, func() string { return fmt.Sprintf("a sees %+v", a.Members()) })
+}
+
+// A member that has reappeared after a move is not marked as failed by a late notification.
+func TestLateFailureAfterMove(t *testing.T) {
+	t.Parallel()
+	// The WAN profile keeps a stalled machine from causing a real failure.
+	wan := func(c *Config) { c.Profile = WAN }
+	all := lab(t, nil, 2, wan)
+	a, b := all[0], all[1]
+	old := &delegate{instance: a.instance, box: a.box}
+	a.move(t.Context())
+	until(t, 20*time.Second, func() bool { return a.seenSinceMove(b) }, func() string { return "b has not reappeared" })
+
+	old.NotifyLeave(&memberlist.Node{Name: b.instance})   // as a suspicion timer does
+	a.box.put(sighting{instance: b.instance, gone: true}) // as failUnseen does
+
+	// Notifications are applied in order, so a later join shows that both have been handled.
+	if err := start(t, nil, "later", wan).Join(t.Context(), a.Address()); err != nil {
+		t.Fatal(err)
+	}
+	a.await(t, "later", entropy.MemberAlive, 20*time.Second)
+	if a.count(b.name, entropy.MemberFailed) > 0 {
+		t.Errorf("a live member was marked as failed: %+v", a.Members())
+	}
 }
 
 // A node keeps its address as long as the machine has it, and otherwise picks a new one.

@@ -17,6 +17,7 @@ type Event struct {
 
 // sighting is one memberlist notification about one process of a node.
 type sighting struct {
+	observer string // the local memberlist instance that sent it, or "" if it comes from failUnseen
 	instance string
 	meta     announcement
 	address  string
