@@ -86,6 +86,7 @@ var diskFaults = map[string]diskFault{
 		if victim == "w1" { // erase only the witness's file, so that the worker keeps its identity
 			p.kill(victim)
 			p.Sh("rm w1/witness.json")
+			p.noticed(victim) // otherwise the status may still be ready, and the next fault would overlap this one
 			return func() { p.up(victim) }
 		}
 		p.Try("cd %s; rm -rf *.key secrets store *", victim)
