@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// answerTimeout bounds one runtime command. It allows for a removal that waits on a busy disk.
+// answerTimeout bounds one runtime command. It allows for a busy disk, and for waiting on the runtime's locks.
 const answerTimeout = 30 * time.Second
 
 // Client inspects and removes containers by running a runtime's commands through Exec. It is safe for concurrent

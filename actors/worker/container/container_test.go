@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -177,4 +178,22 @@ func TestNerdctlExitCode(t *testing.T) {
 			t.Errorf("status %q: %+v", status, got)
 		}
 	}
+}
+
+// A busy runtime is usable, and a hung one is not.
+func TestSlowRuntime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for delay, want := range map[time.Duration]error{25 * time.Second: nil, time.Minute: context.DeadlineExceeded} {
+			c := container.Client{Runtime: &container.Runtime{Kind: container.Docker}, Exec: func(ctx context.Context, _ []string) (container.Output, error) {
+				select {
+				case <-time.After(delay):
+				case <-ctx.Done():
+				}
+				return container.Output{}, ctx.Err()
+			}}
+			if err := c.Works(t.Context()); !errors.Is(err, want) {
+				t.Errorf("with a response after %s: %v, want %v", delay, err, want)
+			}
+		}
+	})
 }

@@ -26,9 +26,6 @@ const (
 	None = "none" // run no images; "" means the same
 )
 
-// probeTimeout bounds the probe of a runtime. A slower runtime counts as unavailable.
-const probeTimeout = 10 * time.Second
-
 // Runtime describes a container runtime on this machine. It is immutable, and is compared by value.
 type Runtime struct {
 	Kind    string   `json:"kind"`            // Podman, Docker or Nerdctl
@@ -141,7 +138,7 @@ func Valid(choice string) bool {
 // (the runtime is rootless, or the worker is root). Otherwise they run as the worker's UID, so that the worker
 // owns their files.
 func (r *Runtime) probe(ctx context.Context, run Exec) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	question := "{{json .SecurityOptions}}"
 	if r.Kind == Podman {

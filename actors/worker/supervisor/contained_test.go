@@ -137,12 +137,14 @@ func containedEnds(t *testing.T, e *Engine, rt *container.Runtime) {
 		}, want{entropy.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "nonexistent"}},
 		"no-runtime": {func(it *StartItem) { it.Runtime = nil }, want{entropy.OutcomeFailed, entropy.ReasonWorkerError, -1, false, "no container runtime"}},
 	}
-	for id, c := range cases {
+	var ended []spool.Exit
+	for id, c := range cases { // one at a time: on a slow machine, concurrent podman commands can time out
 		it := boxed(rt, id, "print", "x")
 		c.spec(&it)
 		begin(t, e, it)
+		ended = exits(t, e, len(ended)+1)
 	}
-	for _, x := range exits(t, e, len(cases)) {
+	for _, x := range ended {
 		got, c := x.Completion, cases[string(x.ID())].want
 		code := -1
 		if got.ExitCode != nil {

@@ -1,11 +1,9 @@
 package containertest
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -55,9 +53,7 @@ func Podman(t testing.TB) *container.Runtime {
 
 func find(t testing.TB, kind string) *container.Runtime {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	r, err := container.Find(ctx, kind, nil, container.Command)
+	r, err := container.Find(t.Context(), kind, nil, container.Command)
 	if err != nil {
 		t.Fatal(err)
 	}
