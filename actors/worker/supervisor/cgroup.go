@@ -178,7 +178,8 @@ func (g *cgroup) number(name string) int64 {
 	return n
 }
 
-// pids returns the processes in the group.
+// pids returns the processes in the group. Unlike populated, it omits nested groups, and an exiting process whose main
+// thread has finished first. Such a process still holds its memory, locks and devices.
 func (g *cgroup) pids() []int {
 	b, err := os.ReadFile(filepath.Join(g.path, "cgroup.procs"))
 	if err != nil {

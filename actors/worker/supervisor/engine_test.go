@@ -534,15 +534,23 @@ func TestDaemonOfAnExitingParentIsEnded(t *testing.T) {
 	}
 }
 
+// A killed process frees its memory before it closes its files, so a large one holds its locks for a while.
 func TestDaemonWithoutAMainThreadIsEnded(t *testing.T) {
 	testenv.Program(t, "python3")
 	everyWay(t, func(t *testing.T, e *Engine) {
 		dir := t.TempDir()
-		run1(t, e, sh("a", `setsid python3 -c 'import ctypes, threading, time
+		run1(t, e, sh("a", `setsid python3 -c 'import ctypes, fcntl, os, threading, time
+fcntl.flock(os.open("`+dir+`", os.O_RDONLY), fcntl.LOCK_EX)
+memory = b"x" * 400_000_000
 threading.Thread(target=time.sleep, args=[600]).start()
-ctypes.CDLL(None).pthread_exit(0)' & echo $! >`+dir+`/pid; until grep -q ') Z' /proc/$!/stat; do sleep 0.01; done`))
-		if alive(t, awaitFile(t, dir+"/pid")) {
-			t.Fatal("the daemon outlived the reported exit")
+ctypes.CDLL(None).pthread_exit(0)' & until grep -q ') Z' /proc/$!/stat; do sleep 0.01; done`))
+		lock, err := os.Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer lock.Close()
+		if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+			t.Fatalf("the daemon holds its lock after the reported exit: %v", err)
 		}
 	})
 }

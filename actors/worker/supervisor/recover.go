@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -194,17 +193,19 @@ func killOnce(spoolID string, ids map[entropy.AssignmentID]bool, groups map[stri
 }
 
 // killCgroups kills the processes in the cgroups below dir, and removes the empty cgroups. It returns how many
-// processes it saw.
+// processes it saw, counting at least one for a populated cgroup.
 func killCgroups(dir string) (seen int) {
-	list, _ := filepath.Glob(filepath.Join(dir, "*", "cgroup.procs"))
-	for _, procs := range list {
-		b, _ := os.ReadFile(procs)
-		if n := len(slices.DeleteFunc(parsePIDs(b), gone)); n > 0 {
-			seen += n
-			_ = killCgroup(filepath.Dir(procs))
+	list, _ := filepath.Glob(filepath.Join(dir, "*", "cgroup.events"))
+	for _, events := range list {
+		g, err := openCgroup(filepath.Dir(events))
+		if err != nil {
 			continue
 		}
-		_ = unix.Rmdir(filepath.Dir(procs))
+		if g.populated() {
+			seen += max(1, len(g.pids()))
+			g.kill()
+		}
+		g.close()
 	}
 	return seen
 }

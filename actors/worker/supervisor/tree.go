@@ -131,7 +131,7 @@ func (t *tree) sweep() (left []leftover) {
 // empty reports whether no process is left, and whether that answer is certain. The leader must have been reaped.
 func (t *tree) empty() (empty, certain bool) {
 	if t.vacant || t.cgroup != nil {
-		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0, true
+		return t.vacant || !t.cgroup.populated(), true
 	}
 	if !t.groupGone.Load() && !t.groupEnded() {
 		return false, true
