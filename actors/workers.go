@@ -81,6 +81,11 @@ func conditionAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 	if w.Unfit != "" {
 		all = append(all, alarms.New(alarms.Unfit, string(w.ID), "worker %s is unfit and takes no jobs: %s", w.ID, w.Unfit))
 	}
+	if kind := w.Labels[alarms.LabelRuntimeDown]; kind != "" {
+		a := alarms.New(alarms.RuntimeDown, string(w.ID), "worker %s takes no container jobs: %s is not working", w.ID, kind)
+		a.Hint = alarms.RuntimeHint(kind)
+		all = append(all, a)
+	}
 	for i := range w.Devices {
 		if d := &w.Devices[i]; d.Fault != "" && d.Why() == d.Fault {
 			all = append(all, alarms.New(alarms.GPUFault, fmt.Sprintf("%s/%d", w.ID, d.Index), "%s of worker %s gets no jobs: %s", d, w.ID, d.Fault))

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -23,8 +24,11 @@ func (n *Node) describe() entropy.Registration {
 	}
 	maps.Copy(labels, n.conf.Labels)
 	delete(labels, entropy.LabelContainer) // this and the following labels are only detected, never configured
+	delete(labels, alarms.LabelRuntimeDown)
 	if r := n.runtime(); r != nil {
 		labels[entropy.LabelContainer] = r.Kind
+	} else if kind := n.expectedRuntime(); kind != "" {
+		labels[alarms.LabelRuntimeDown] = kind
 	}
 	delete(labels, entropy.LabelConsole)
 	if n.exec != nil && n.exec.consoles() {

@@ -27,6 +27,7 @@ type Rules struct {
 	ShowGPUs     string           `json:"show_gpus"`
 	Unfit        string           `json:"unfit,omitempty"`         // why the node takes no jobs, if a check fails
 	ContactError string           `json:"contact_error,omitempty"` // why the latest registration or heartbeat failed, if it did
+	RuntimeDown  string           `json:"runtime_down,omitempty"`  // the container runtime that should work but does not, if any
 }
 
 func (n *Node) rules() Rules {
@@ -34,6 +35,8 @@ func (n *Node) rules() Rules {
 	r.ContactError, _ = n.contactError.Load().(string)
 	if rt := n.runtime(); rt != nil {
 		r.Containers = rt.Kind
+	} else {
+		r.RuntimeDown = n.expectedRuntime()
 	}
 	return r
 }

@@ -24,6 +24,19 @@ func (n *Node) wantsRuntime() bool {
 	return n.exec != nil && n.conf.ContainerRuntime != "" && n.conf.ContainerRuntime != container.None
 }
 
+// expectedRuntime returns the kind of container runtime that should work: the configured one, or else the one that
+// worked last. It returns "" if there is none.
+func (n *Node) expectedRuntime() string {
+	if !n.wantsRuntime() {
+		return ""
+	}
+	if n.conf.ContainerRuntime != container.Auto {
+		return n.conf.ContainerRuntime
+	}
+	kind, _ := n.exec.lastRuntime.Load().(string)
+	return kind
+}
+
 // startTimeout bounds how long a node's start waits for a container runtime. One
 // that answers later is found by watchRuntime.
 const startTimeout = 5 * time.Second
@@ -32,7 +45,7 @@ const startTimeout = 5 * time.Second
 func (n *Node) firstRuntime(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if !n.findRuntime(ctx) && n.wantsRuntime() && n.conf.ContainerRuntime != container.Auto {
+	if !n.findRuntime(ctx) && n.expectedRuntime() != "" {
 		n.log.Warn("the container runtime is not responding; refusing jobs with an image until it recovers", slog.String("runtime", n.conf.ContainerRuntime))
 	}
 }
@@ -49,6 +62,7 @@ func (n *Node) findRuntime(ctx context.Context) (changed bool) {
 	n.exec.images.Store(found)
 	switch {
 	case found != nil:
+		n.exec.lastRuntime.Store(found.Kind)
 		n.log.Info("container images can be run", slog.String("runtime", found.Kind), slog.String("program", found.Program), slog.String("user", found.User))
 	default:
 		n.log.Warn("container images can no longer be run", slog.Any("cause", err))

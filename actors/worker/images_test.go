@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -157,4 +158,20 @@ func TestAgentKilledBesideContainer(t *testing.T) {
 			t.Errorf("log %q", got)
 		}
 	})
+}
+
+// A detected runtime is reported as down only after it has worked.
+func TestDetectedRuntimeGoesDown(t *testing.T) {
+	rt := containertest.Fake(t)
+	t.Setenv("PATH", filepath.Dir(rt.Program))
+	n := &Node{conf: Config{ContainerRuntime: container.Auto}, exec: new(remote), log: slog.New(slog.DiscardHandler)}
+	for _, want := range []string{"", container.Docker} {
+		rt.Set(t, containertest.Down, "")
+		n.findRuntime(t.Context())
+		if got := n.expectedRuntime(); got != want || n.runtime() != nil {
+			t.Errorf("expects %q and uses %v, want %q and none", got, n.runtime(), want)
+		}
+		rt.Clear(t, containertest.Down)
+		n.findRuntime(t.Context())
+	}
 }

@@ -51,7 +51,8 @@ type remote struct {
 	fresh    bool              // no supervisor was running when the agent started
 	left     grantqueue.Report // the grants that an earlier agent left waiting
 
-	images atomic.Pointer[container.Runtime] // the container runtime; nil while none works
+	images      atomic.Pointer[container.Runtime] // the container runtime; nil while none works
+	lastRuntime atomic.Value                      // a string: the kind of the container runtime that worked last
 
 	mu       sync.Mutex
 	client   *supervisor.Client   // nil while no supervisor is connected

@@ -111,7 +111,7 @@ func (x *explainer) impossible() bool {
 	withoutImage := spec
 	withoutImage.Image = ""
 	if spec.Image != "" && slices.ContainsFunc(all, func(n *node) bool { return n.worker.Offers(&withoutImage) }) {
-		x.add(NoRuntime, "", "no matching worker can run container images; install podman or docker on one and restart the worker")
+		x.add(NoRuntime, "", "no matching worker can run container images; install or repair podman or docker on one, or check its --container-runtime")
 	}
 	x.tooOld()
 	for i := range x.g.needs {

@@ -21,6 +21,7 @@ const (
 	Evacuated     = "evacuated"       // WORKER
 	Unfit         = "unfit"           // WORKER
 	GPUFault      = "gpu_fault"       // WORKER/INDEX
+	RuntimeDown   = "runtime_down"    // WORKER
 	Refusing      = "refusing"        // WORKER
 	Unknown       = "unknown_workers" // the workers, separated by spaces
 
@@ -59,6 +60,14 @@ const (
 	Failover         = "failover"
 	DataKept         = "data_kept" // DIRECTORY
 )
+
+// LabelRuntimeDown is the worker label that raises a [RuntimeDown] alarm. Its value is the container runtime.
+const LabelRuntimeDown = "entropy.runtime-down"
+
+// RuntimeHint returns the advice for a container runtime that does not work.
+func RuntimeHint(kind string) string {
+	return "run " + kind + " info as the worker's user to see why; the worker resumes when it works"
+}
 
 // New returns an alarm without a hint.
 func New(kind, subject, format string, args ...any) entropy.Alarm {

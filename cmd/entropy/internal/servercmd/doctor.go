@@ -41,7 +41,7 @@ account runs the jobs.
 From any host it checks that the control plane responds and accepts your token, that its
 disk is not full, that its clock is stable (schedules, delays and deadlines wait until it
 is), and that its message bus works. It also checks the workers, their versions and this
-machine's clock.
+machine's clock, and reports jobs that no worker can run.
 
 For more detail, use entropy net check (network) and entropy verify (journal).
 The exit code is 1 if any check fails.`
@@ -121,6 +121,7 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 	}
 	out = append(out, examineWorkers(workers))
 	out = append(out, examineHealth(&status)...)
+	out = append(out, examinePending(ctx, service)...)
 	out = append(out, versionFinding(a.Version, status.Version, workers))
 	out = append(out, examineCopies(workers)...)
 	out = append(out, examinePower(workers)...)
@@ -218,10 +219,26 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 func examineHealth(s *entropy.Status) (out []finding) {
 	for _, a := range alarms.Of(s) {
 		switch a.Kind {
-		case alarms.Unfit, alarms.GPUFault, alarms.Refusing, alarms.Restricted, alarms.Failing, alarms.Braked, alarms.Hanging, alarms.Slow, alarms.Fast:
+		case alarms.Unfit, alarms.GPUFault, alarms.RuntimeDown, alarms.Refusing, alarms.Restricted,
+			alarms.Failing, alarms.Braked, alarms.Hanging, alarms.Slow, alarms.Fast:
 			out = append(out, finding{"worker health", levelWarn, a.Text, cmp.Or(a.Hint, "repair the worker; see docs/operations/self-healing.md")})
 		case alarms.TargetFailing:
 			out = append(out, finding{"notifications", levelWarn, a.Text, a.Hint})
+		}
+	}
+	return out
+}
+
+// examinePending reports the jobs that no worker can run.
+func examinePending(ctx context.Context, service cli.Client) (out []finding) {
+	const subject, advice = "pending jobs", "see entropy status"
+	a, err := service.Attention(ctx)
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // an older control plane lacks the route
+		return []finding{{subject, levelWarn, "not checked: " + entropy.AsError(err).Message, advice}}
+	}
+	for i := range a.Concerns {
+		if c := &a.Concerns[i]; c.Kind == entropy.ConcernNever {
+			out = append(out, finding{subject, levelWarn, c.Title + ": " + c.Detail, advice})
 		}
 	}
 	return out

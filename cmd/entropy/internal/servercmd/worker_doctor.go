@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
@@ -194,6 +195,9 @@ func commandsFinding(r *worker.Rules) finding {
 }
 
 func imagesFinding(r *worker.Rules) finding {
+	if r.RuntimeDown != "" {
+		return finding{"images", levelWarn, r.RuntimeDown + " is not working", alarms.RuntimeHint(r.RuntimeDown)}
+	}
 	if r.Containers == "" {
 		return finding{"images", levelOK, "not supported: no working container runtime was found, or it is disabled", ""}
 	}
