@@ -88,6 +88,9 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 	case err == nil:
 		defer c.Close()
 		x.Running = lockHeld(filepath.Join(dataDir, "agent.lock")) // a supervisor with jobs outlives its agent
+	case needsSupervisor(dataDir):
+		return x, entropy.Errorf(entropy.CodeInternal, "the worker in %s is running, but its supervisor is not responding", dataDir).
+			WithHint("read the worker's log, and %s", filepath.Join(dataDir, "supervisor.log"))
 	default:
 		if len(command) == 0 {
 			self, err := os.Executable()
@@ -121,4 +124,10 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 		}
 	}
 	return x, err
+}
+
+// needsSupervisor reports whether an agent that needs a supervisor runs in dataDir. One that runs only Go handlers never starts one.
+func needsSupervisor(dataDir string) bool {
+	_, err := os.Stat(filepath.Join(dataDir, "supervisor.lock"))
+	return err == nil && lockHeld(filepath.Join(dataDir, "agent.lock"))
 }
