@@ -164,7 +164,7 @@ func TestAgentKilledBesideContainer(t *testing.T) {
 func TestDetectedRuntimeGoesDown(t *testing.T) {
 	rt := containertest.Fake(t)
 	t.Setenv("PATH", filepath.Dir(rt.Program))
-	n := &Node{conf: Config{ContainerRuntime: container.Auto}, exec: new(remote), log: slog.New(slog.DiscardHandler)}
+	n := &Node{conf: Config{DataDir: t.TempDir(), ContainerRuntime: container.Auto}, exec: new(remote), log: slog.New(slog.DiscardHandler)}
 	for _, want := range []string{"", container.Docker} {
 		rt.Set(t, containertest.Down, "")
 		n.findRuntime(t.Context())
@@ -174,4 +174,27 @@ func TestDetectedRuntimeGoesDown(t *testing.T) {
 		rt.Clear(t, containertest.Down)
 		n.findRuntime(t.Context())
 	}
+}
+
+// A worker with jobs registers with its last runtime, instead of waiting for a slow one.
+func TestRestartWithAHungRuntime(t *testing.T) {
+	rt := containertest.Fake(t)
+	f := &registrations{fabric: newFabric(t)}
+	conf := Config{DataDir: t.TempDir(), Service: f, Exec: true, ContainerRuntime: container.Docker}
+	first := startNode(t, conf)
+	f.await(t, "the runtime", func() bool { return slices.Contains(f.labels, container.Docker) })
+	dir := t.TempDir()
+	job := f.submit("a", script(fmt.Sprintf("echo run > %[1]s/began; while [ -e %[1]s/began ]; do sleep 0.01; done", dir)))
+	awaitLine(t, dir+"/began")
+	if err := first.stop(); err != nil {
+		t.Fatal(err)
+	}
+	rt.Set(t, containertest.Hang, "")
+	f.do(func() { f.labels = nil })
+	startNode(t, conf)
+	f.awaitLabel(t, 1, container.Docker)
+	if err := os.Remove(dir + "/began"); err != nil {
+		t.Fatal(err)
+	}
+	f.awaitDone(t, job)
 }

@@ -192,7 +192,6 @@ func (n *Node) open(ctx context.Context) (err error) {
 		n.slots.followGrants(n.exec.left)
 	}
 	n.openPace()
-	n.firstRuntime(ctx)
 	for _, ex := range n.executors() {
 		if err := n.adopt(ctx, ex); err != nil {
 			return err
@@ -201,7 +200,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.openCache(); err != nil {
 		return err
 	}
-	n.firstGPUs(ctx) // after adopt, so that the GPUs held by running jobs are known
+	// Both probes depend on the adopted jobs.
+	n.firstRuntime(ctx)
+	n.firstGPUs(ctx)
 	n.openRequests()
 	return n.adoptTerms(ctx)
 }

@@ -53,6 +53,7 @@ type remote struct {
 
 	images      atomic.Pointer[container.Runtime] // the container runtime; nil while none works
 	lastRuntime atomic.Value                      // a string: the kind of the container runtime that worked last
+	probeDue    atomic.Bool                       // the probe at startup timed out
 
 	mu       sync.Mutex
 	client   *supervisor.Client   // nil while no supervisor is connected

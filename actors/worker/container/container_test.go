@@ -197,3 +197,22 @@ func TestSlowRuntime(t *testing.T) {
 		}
 	})
 }
+
+func TestRuntimeThatAnswersOnlyInfo(t *testing.T) {
+	path := t.TempDir()
+	if err := os.WriteFile(filepath.Join(path, "docker"), nil, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", path)
+	synctest.Test(t, func(t *testing.T) {
+		_, err := container.Find(t.Context(), container.Docker, nil, func(ctx context.Context, argv []string) (container.Output, error) {
+			if argv[1] != "info" {
+				<-ctx.Done()
+			}
+			return container.Output{}, ctx.Err()
+		})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout", err)
+		}
+	})
+}

@@ -118,6 +118,10 @@ func Find(ctx context.Context, choice string, args []string, run Exec) (*Runtime
 		}
 		r := &Runtime{Kind: kind, Program: program, Args: args}
 		if err = r.probe(ctx, run); err == nil {
+			// A deadlocked runtime may still answer info. The exit code is ignored, because ps can fail when a container is removed meanwhile.
+			_, err = (&Client{Runtime: r, Exec: run}).ask(ctx, "ps", "--quiet", "--filter", "label="+LabelSpool)
+		}
+		if err == nil {
 			return r, nil
 		}
 		errs = append(errs, err)

@@ -66,7 +66,7 @@ const LabelRuntimeDown = "entropy.runtime-down"
 
 // RuntimeHint returns the advice for a container runtime that does not work.
 func RuntimeHint(kind string) string {
-	return "run " + kind + " info as the worker's user to see why; the worker resumes when it works"
+	return "run " + kind + " info and " + kind + " ps as the worker's user to see why; the worker resumes when it works"
 }
 
 // New returns an alarm without a hint.
