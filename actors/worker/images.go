@@ -36,8 +36,10 @@ func (n *Node) expectedRuntime() string {
 	if n.conf.ContainerRuntime != container.Auto {
 		return n.conf.ContainerRuntime
 	}
-	kind, _ := n.exec.lastRuntime.Load().(string)
-	return kind
+	if last := n.exec.lastRuntime.Load(); last != nil {
+		return last.Kind
+	}
+	return ""
 }
 
 // startTimeout bounds how long a node's start waits for a container runtime. One
@@ -47,34 +49,43 @@ const startTimeout = 5 * time.Second
 // restartTimeout replaces startTimeout if the node has adopted jobs, whose leases expire unless it registers soon.
 const restartTimeout = time.Second
 
-// runtimeFile records the container runtime that worked last.
+// runtimeFile holds the runtimeRecord, in the worker's data directory.
 const runtimeFile = "container-runtime.json"
+
+// runtimeRecord describes the container runtime that worked last.
+type runtimeRecord struct {
+	container.Runtime
+	Down bool `json:"down,omitempty"` // it has failed since
+}
 
 // firstRuntime looks for the container runtime when the node starts.
 func (n *Node) firstRuntime(ctx context.Context) {
 	if !n.wantsRuntime() {
 		return
 	}
-	timeout, last := startTimeout, n.recordedRuntime()
-	if last != nil {
-		n.exec.lastRuntime.Store(last.Kind)
-	}
-	if n.slots.used() > 0 {
+	timeout, busy := startTimeout, n.slots.used() > 0
+	if busy {
 		timeout = restartTimeout
-		n.exec.images.Store(last) // until a probe finishes
+	}
+	if last := n.recordedRuntime(); last != nil {
+		n.exec.lastRuntime.Store(&last.Runtime)
+		if busy && !last.Down {
+			n.exec.images.Store(&last.Runtime) // until a probe finishes
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	n.findRuntime(ctx)
 	n.exec.probeDue.Store(ctx.Err() != nil)
 	if kind := n.expectedRuntime(); kind != "" && n.exec.images.Load() == nil {
+		n.recordRuntime()
 		n.log.Warn("the container runtime is not responding; refusing jobs with an image until it recovers", slog.String("runtime", kind))
 	}
 }
 
 // recordedRuntime returns the runtime in runtimeFile, or nil if there is none, or it is no longer installed or selected.
-func (n *Node) recordedRuntime() *container.Runtime {
-	var r container.Runtime
+func (n *Node) recordedRuntime() *runtimeRecord {
+	var r runtimeRecord
 	if _, err := atomicfile.ReadJSON(filepath.Join(n.conf.DataDir, runtimeFile), &r); err != nil {
 		n.log.Warn("cannot read which container runtime worked last", slog.Any("error", err))
 		return nil
@@ -86,6 +97,16 @@ func (n *Node) recordedRuntime() *container.Runtime {
 	return &r
 }
 
+func (n *Node) recordRuntime() {
+	last := n.exec.lastRuntime.Load()
+	if last == nil {
+		return
+	}
+	if err := atomicfile.WriteJSON(filepath.Join(n.conf.DataDir, runtimeFile), runtimeRecord{*last, n.exec.images.Load() == nil}, 0o600); err != nil {
+		n.log.Warn("cannot record the container runtime", slog.Any("error", err))
+	}
+}
+
 // findRuntime probes for a working container runtime, and reports whether it has changed.
 func (n *Node) findRuntime(ctx context.Context) (changed bool) {
 	found, err := container.Find(ctx, n.conf.ContainerRuntime, n.conf.ContainerArgs, container.Command)
@@ -95,14 +116,12 @@ func (n *Node) findRuntime(ctx context.Context) (changed bool) {
 	n.exec.images.Store(found)
 	switch {
 	case found != nil:
-		n.exec.lastRuntime.Store(found.Kind)
-		if err := atomicfile.WriteJSON(filepath.Join(n.conf.DataDir, runtimeFile), found, 0o600); err != nil {
-			n.log.Warn("cannot record the container runtime", slog.Any("error", err))
-		}
+		n.exec.lastRuntime.Store(found)
 		n.log.Info("container images can be run", slog.String("runtime", found.Kind), slog.String("program", found.Program), slog.String("user", found.User))
 	default:
 		n.log.Warn("container images can no longer be run", slog.Any("cause", err))
 	}
+	n.recordRuntime()
 	return true
 }
 

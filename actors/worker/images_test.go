@@ -176,23 +176,30 @@ func TestDetectedRuntimeGoesDown(t *testing.T) {
 	}
 }
 
-// A worker with jobs registers with its last runtime, instead of waiting for a slow one.
+// A worker with jobs registers with its runtime's last known state, instead of waiting for a slow probe.
 func TestRestartWithAHungRuntime(t *testing.T) {
 	rt := containertest.Fake(t)
 	f := &registrations{fabric: newFabric(t)}
 	conf := Config{DataDir: t.TempDir(), Service: f, Exec: true, ContainerRuntime: container.Docker}
-	first := startNode(t, conf)
+	node := startNode(t, conf)
 	f.await(t, "the runtime", func() bool { return slices.Contains(f.labels, container.Docker) })
 	dir := t.TempDir()
 	job := f.submit("a", script(fmt.Sprintf("echo run > %[1]s/began; while [ -e %[1]s/began ]; do sleep 0.01; done", dir)))
 	awaitLine(t, dir+"/began")
-	if err := first.stop(); err != nil {
-		t.Fatal(err)
+	restart := func(meanwhile func()) {
+		if err := node.stop(); err != nil {
+			t.Fatal(err)
+		}
+		meanwhile()
+		f.do(func() { f.labels = nil })
+		node = startNode(t, conf)
 	}
-	rt.Set(t, containertest.Hang, "")
-	f.do(func() { f.labels = nil })
-	startNode(t, conf)
+	restart(func() { rt.Set(t, containertest.Hang, "") })
 	f.awaitLabel(t, 1, container.Docker)
+	restart(func() { rt.Set(t, containertest.Down, "") })
+	f.await(t, "the runtime's failure", func() bool { return slices.Contains(f.labels, "-") })
+	restart(func() { rt.Clear(t, containertest.Down) })
+	f.awaitLabel(t, 1, "-")
 	if err := os.Remove(dir + "/began"); err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ type remote struct {
 	left     grantqueue.Report // the grants that an earlier agent left waiting
 
 	images      atomic.Pointer[container.Runtime] // the container runtime; nil while none works
-	lastRuntime atomic.Value                      // a string: the kind of the container runtime that worked last
+	lastRuntime atomic.Pointer[container.Runtime] // the container runtime that worked last
 	probeDue    atomic.Bool                       // the probe at startup timed out
 
 	mu       sync.Mutex
