@@ -9,11 +9,14 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/allow"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Rules describes a node's configured restrictions on jobs, and its detected container runtime and GPUs.
@@ -81,15 +84,20 @@ type Examination struct {
 // to test what a worker started by this process would enforce. The command argument starts that supervisor, as
 // Config.SupervisorCommand does.
 func Examine(ctx context.Context, dataDir string, command []string) (x Examination, err error) {
-	c, err := supervisor.Dial(ctx, dataDir)
+	if pid := suspendedAgent(dataDir); pid != 0 {
+		return x, entropy.Errorf(entropy.CodeInternal, "the worker in %s is suspended", dataDir).WithHint("resume it with: kill -CONT %d", pid)
+	}
+	dial, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	c, err := supervisor.Dial(dial, dataDir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return x, entropy.Errorf(entropy.CodeForbidden, "the worker in %s belongs to another user", dataDir).WithHint("run the command as that user, or as root")
 	case err == nil:
 		defer c.Close()
 		x.Running = lockHeld(filepath.Join(dataDir, "agent.lock")) // a supervisor with jobs outlives its agent
-	case needsSupervisor(dataDir):
-		return x, entropy.Errorf(entropy.CodeInternal, "the worker in %s is running, but its supervisor is not responding", dataDir).
+	case dial.Err() != nil || needsSupervisor(dataDir):
+		return x, entropy.Errorf(entropy.CodeInternal, "the supervisor in %s is not responding: %v", dataDir, err).
 			WithHint("read the worker's log, and %s", filepath.Join(dataDir, "supervisor.log"))
 	default:
 		if len(command) == 0 {
@@ -130,4 +138,15 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 func needsSupervisor(dataDir string) bool {
 	_, err := os.Stat(filepath.Join(dataDir, "supervisor.lock"))
 	return err == nil && lockHeld(filepath.Join(dataDir, "agent.lock"))
+}
+
+// suspendedAgent returns the PID of the agent in dataDir if a signal has stopped it, or else 0.
+func suspendedAgent(dataDir string) int {
+	lock := filepath.Join(dataDir, "agent.lock")
+	holder, _ := os.ReadFile(lock) // without a readable lock file, the PID is 0
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(holder)))
+	if p, _ := system.ProcessOf(pid); p.Stopped && lockHeld(lock) {
+		return pid
+	}
+	return 0
 }

@@ -17,7 +17,7 @@ func TestExamineWithoutASupervisor(t *testing.T) {
 		}
 		t.Cleanup(func() { lock.Close() })
 	}
-	if _, err := Examine(t.Context(), dir, nil); err == nil || !strings.Contains(err.Error(), "its supervisor is not responding") {
+	if _, err := Examine(t.Context(), dir, nil); err == nil || !strings.Contains(err.Error(), "is not responding") {
 		t.Errorf("got %v, want an error about the supervisor", err)
 	}
 }

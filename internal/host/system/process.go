@@ -15,6 +15,7 @@ type Process struct {
 	Started uint64 // start time, in a system-specific unit; detects PID reuse
 	Ended   bool   // it is a zombie
 	Exiting bool   // its main thread has begun to exit, or has exited; set only on Linux
+	Stopped bool   // a signal has stopped it; set only on Linux
 }
 
 // ProcessOf looks up a process, and returns false if it does not exist.

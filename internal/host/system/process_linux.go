@@ -41,6 +41,7 @@ func processOf(pid int) (p Process, ok bool) {
 	p.Parent, err1 = strconv.Atoi(f[1])
 	p.Started, err2 = strconv.ParseUint(f[19], 10, 64)
 	p.Ended = (f[0] == "Z" || f[0] == "X") && !hasThreads(f) // the state is that of the main thread
+	p.Stopped = f[0] == "T"
 	p.Exiting = hasFlag(f, pfExiting)
 	return p, err1 == nil && err2 == nil
 }
