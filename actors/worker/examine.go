@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -55,6 +56,7 @@ func (n *Node) publishRules(ctx context.Context) {
 	defer cancel()
 	c, err := n.exec.connected(ctx)
 	if err == nil {
+		n.exec.rulesDue.Store(false)
 		err = c.Tell(ctx, n.rules())
 	}
 	if err != nil { // an older supervisor does not support this call
@@ -62,13 +64,15 @@ func (n *Node) publishRules(ctx context.Context) {
 	}
 }
 
-// publishContact stores the outcome of the latest registration or heartbeat, if it has changed, so that [Examine] can report it.
+// publishContact stores the outcome of the latest registration or heartbeat, if it or the supervisor has changed, so
+// that [Examine] can report it.
 func (n *Node) publishContact(ctx context.Context, err error) {
 	message := ""
 	if err != nil {
 		message = err.Error()
 	}
-	if old, _ := n.contactError.Swap(message).(string); old != message && ctx.Err() == nil {
+	due := n.exec != nil && n.exec.rulesDue.Load()
+	if old, _ := n.contactError.Swap(message).(string); (due || old != message) && ctx.Err() == nil {
 		n.publishRules(ctx)
 	}
 }
@@ -90,6 +94,10 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 	dial, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c, err := supervisor.Dial(dial, dataDir)
+	for wait := newBackoff(); notListening(err) && needsSupervisor(dataDir) && dial.Err() == nil; { // it may be starting
+		wait.Wait(dial)
+		c, err = supervisor.Dial(dial, dataDir)
+	}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return x, entropy.Errorf(entropy.CodeForbidden, "the worker in %s belongs to another user", dataDir).WithHint("run the command as that user, or as root")
@@ -132,6 +140,10 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 		}
 	}
 	return x, err
+}
+
+func notListening(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, supervisor.ErrGone)
 }
 
 // needsSupervisor reports whether an agent that needs a supervisor runs in dataDir. One that runs only Go handlers never starts one.

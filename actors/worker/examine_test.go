@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 )
@@ -17,7 +19,13 @@ func TestExamineWithoutASupervisor(t *testing.T) {
 		}
 		t.Cleanup(func() { lock.Close() })
 	}
-	if _, err := Examine(t.Context(), dir, nil); err == nil || !strings.Contains(err.Error(), "is not responding") {
-		t.Errorf("got %v, want an error about the supervisor", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		if _, err := Examine(t.Context(), dir, nil); err == nil || !strings.Contains(err.Error(), "is not responding") {
+			t.Errorf("got %v, want an error about the supervisor", err)
+		}
+		if waited := time.Since(began); waited != callTimeout {
+			t.Errorf("waited %s for the supervisor to start, want %s", waited, callTimeout)
+		}
+	})
 }

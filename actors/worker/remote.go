@@ -54,6 +54,7 @@ type remote struct {
 	images      atomic.Pointer[container.Runtime] // the container runtime; nil while none works
 	lastRuntime atomic.Pointer[container.Runtime] // the container runtime that worked last
 	probeDue    atomic.Bool                       // the probe at startup timed out
+	rulesDue    atomic.Bool                       // the supervisor is new, and does not have the node's rules yet
 
 	mu       sync.Mutex
 	client   *supervisor.Client   // nil while no supervisor is connected
@@ -133,6 +134,7 @@ func (r *remote) connected(ctx context.Context) (*supervisor.Client, error) {
 		return nil, err
 	}
 	r.spawned = r.client.Hello().PID
+	r.rulesDue.Store(true)
 	r.conf.Logger.Info("supervisor started", slog.Int("pid", r.client.Hello().PID))
 	return r.client, nil
 }

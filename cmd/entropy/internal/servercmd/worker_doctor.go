@@ -26,8 +26,9 @@ The check starts a test process the same way as a job and has it exceed each lim
 worker is running, it tests a worker started from this shell, which may behave differently
 from one started by systemd.
 
-The exit code is 1 if the worker is not connected to its control plane, or has stopped
-although it has jobs or an enabled service.
+The exit code is 1 if the worker is suspended, is not connected to its control plane, or has
+stopped although it has jobs or an enabled service, or if its supervisor does not respond.
+A worker that hangs in another way appears as lost in entropy status.
 
 Run it as the worker's user or as root. See docs/security/resource-limits.md.`
 
@@ -87,10 +88,12 @@ func workerFinding(data string, x *worker.Examination) finding {
 		return finding{subject, levelFail, "no worker is running in " + data + "; any jobs that it left continue, but are not reported", start}
 	case !x.Running:
 		return finding{subject, levelWarn, "no worker is running in " + data + "; these results apply to a worker started from this shell", start}
-	case x.Rules != nil && x.Rules.ContactError != "":
+	case x.Rules == nil:
+		return finding{subject, levelWarn, "running in " + data + ", but it has not reported its state yet", "try again in a few seconds, or read the worker's log"}
+	case x.Rules.ContactError != "":
 		return finding{subject, levelFail, "running in " + data + ", but not connected: " + x.Rules.ContactError,
 			"check that the control plane runs and still has its data, and read the worker's log"}
-	case x.Rules != nil && x.Rules.Unfit != "":
+	case x.Rules.Unfit != "":
 		return finding{subject, levelWarn, "the worker in " + data + " is unfit and takes no jobs: " + x.Rules.Unfit, "fix that; it returns by itself"}
 	}
 	return finding{subject, levelOK, "running; data directory " + data, ""}
