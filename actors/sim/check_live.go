@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/invariant"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
 // bound returns the time allowed for progress once the faults have stopped: two leases, three heartbeats, and five
@@ -74,7 +75,7 @@ func (k *checker) waits(c *control, rooms map[entropy.WorkerID]*room, j *invaria
 		return k.upstream(j)
 	case entropy.Pending:
 		_, strict := orders(c.planner)
-		return strict || w.shape.reserves || k.gated(f) || !claimable(rooms, f)
+		return strict || w.shape.reserves || k.gated(f) || !claimable(rooms, f, since)
 	case entropy.Assigned:
 		return since <= f.Spec.AckTimeoutOrDefault()
 	case entropy.Running:
@@ -97,14 +98,16 @@ func (k *checker) upstream(j *invariant.Job) bool {
 	return false
 }
 
-// claimable reports whether enough workers are waiting for work and could run the job now.
-func claimable(rooms map[entropy.WorkerID]*room, j *entropy.Job) bool {
+// claimable reports whether enough workers are waiting for work and could run the job now. A worker that the
+// job has failed on counts only after the job has waited for [planner.RetryWait].
+func claimable(rooms map[entropy.WorkerID]*room, j *entropy.Job, waited time.Duration) bool {
 	missing := 1
 	if n := j.Spec.Nodes; n != nil {
 		missing = n.Fewest()
 	}
-	for _, m := range rooms {
-		if _, ok := m.fits(j); ok {
+	for id, m := range rooms {
+		avoided := waited < planner.RetryWait && slices.Contains(j.FailedOn(), id)
+		if _, ok := m.fits(j); ok && !avoided {
 			missing--
 		}
 	}

@@ -60,6 +60,15 @@ func TestHistories(t *testing.T) {
 	}
 }
 
+// In these histories, a retry waits for a busy worker while the one that it failed on is idle.
+func TestRetryWaitIsNotAViolation(t *testing.T) {
+	for _, seed := range []uint64{1798676174000815, 1798676174003996} {
+		if s := Many(t.Context(), Config{Seed: seed}, 1, 1, nil); s.First != nil {
+			t.Error(describeBroken(s.First))
+		}
+	}
+}
+
 // The checker detects each mutant (a disabled safeguard) within 1,000 simulations. Every invariant except Crash and
 // IncarnationRises must be the one that catches at least one mutant, which shows that its check works.
 func TestMutantsAreCaught(t *testing.T) {
