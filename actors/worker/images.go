@@ -133,9 +133,11 @@ func (s *session) watchRuntime() {
 	}
 	tick := time.NewTicker(s.n.conf.probe)
 	defer tick.Stop()
-	for due := s.n.exec.probeDue.Swap(false); !due || !s.n.findRuntime(s.ctx); due = true {
+	changed := s.n.exec.probeDue.Swap(false) && s.n.findRuntime(s.ctx)
+	for !changed {
 		select {
 		case <-tick.C:
+			changed = s.n.findRuntime(s.ctx)
 		case <-s.ctx.Done():
 			return
 		}

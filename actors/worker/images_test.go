@@ -168,8 +168,8 @@ func TestDetectedRuntimeGoesDown(t *testing.T) {
 	for _, want := range []string{"", container.Docker} {
 		rt.Set(t, containertest.Down, "")
 		n.findRuntime(t.Context())
-		if got := n.expectedRuntime(); got != want || n.runtime() != nil {
-			t.Errorf("expects %q and uses %v, want %q and none", got, n.runtime(), want)
+		if got, used := n.expectedRuntime(), n.exec.images.Load(); got != want || used != nil {
+			t.Errorf("expects %q and uses %v, want %q and none", got, used, want)
 		}
 		rt.Clear(t, containertest.Down)
 		n.findRuntime(t.Context())

@@ -200,7 +200,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.openCache(); err != nil {
 		return err
 	}
-	// Both probes depend on the adopted jobs.
+	// Probe after adopt, so that the running jobs and the GPUs that they hold are known.
 	n.firstRuntime(ctx)
 	n.firstGPUs(ctx)
 	n.openRequests()
