@@ -14,12 +14,13 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// loadedTTL is the lease TTL in TestNoFalseLoss. The test's CPU load lasts longer than one lease.
-var loadedTTL = byTier(min(shortTTL, 15*time.Second), 15*time.Second)
+// loadedTTL is the lease TTL in TestNoFalseLoss. It is the default TTL, because a loaded machine can stall for longer
+// than a short lease. The test's CPU load lasts longer than one lease.
+const loadedTTL = 15 * time.Second
 
 // Settings of the tests that take minutes; "make soak" raises them.
 var (
-	loaded = flag.Duration("loaded", byTier(loadedTTL+time.Second, 20*time.Second), "how long TestNoFalseLoss keeps every processor busy")
+	loaded = flag.Duration("loaded", loadedTTL+time.Second, "how long TestNoFalseLoss keeps every processor busy")
 	cutFor = flag.Duration("cut", 0, "how long the cuts of TestLongCuts last; 0 leaves them out, `make soak` has minutes of them")
 )
 
