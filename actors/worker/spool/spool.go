@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -40,7 +41,8 @@ type Spool struct {
 	reserved      int64 // end of the preallocated space; see reserve
 	cannotReserve bool  // the file system does not support preallocation
 	written       uint64
-	durable       uint64 // Invariant: durable <= written; both count records
+	durable       uint64    // Invariant: durable <= written; both count records
+	syncBegan     time.Time // start of the fsync in progress; zero if there is none
 	nextSeq       uint64
 	entries       map[entropy.AssignmentID]*entry
 	ended         []*entry      // entries with an exit, sorted by completion number
@@ -317,19 +319,22 @@ func (s *Spool) exitsAfter(after uint64, limit int) []Exit {
 }
 
 // Held syncs the spool, and returns every started assignment that has no verdict. After a disk error it first tries to
-// repair the file, and returns CodeUnavailable if it cannot.
+// repair the file. It returns CodeUnavailable if it cannot, or if an fsync hangs.
+//
+// If ctx has a deadline, Held waits for the fsync for only a tenth of the remaining time, so that a slow disk does not
+// stop lease renewals. An assignment counts as running until its exit is durable.
 func (s *Spool) Held(ctx context.Context) ([]entropy.Held, error) {
 	if err := s.repair(); err != nil {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "it cannot record jobs: %v", err)
 	}
-	if err := s.Sync(ctx); err != nil {
-		return nil, err
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.syncUnlessSlow(ctx); err != nil {
+		return nil, err
+	}
 	out := make([]entropy.Held, 0, len(s.entries))
 	for id, e := range s.entries {
-		out = append(out, entropy.Held{JobID: e.start.JobID, AssignmentID: id, Spooled: e.exit != nil, GPUs: e.start.GPUs})
+		out = append(out, entropy.Held{JobID: e.start.JobID, AssignmentID: id, Spooled: e.exit != nil && e.mark <= s.durable, GPUs: e.start.GPUs})
 	}
 	return out, nil
 }

@@ -1,12 +1,14 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"path/filepath"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -15,6 +17,27 @@ func (s *Spool) Sync(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.awaitDurable(ctx, s.written)
+}
+
+// syncTimeout is how long one fsync may take before the disk counts as hung.
+const syncTimeout = 30 * time.Second
+
+// syncUnlessSlow is like Sync, but stops waiting without an error after a tenth of the time until ctx's deadline. It
+// returns CodeUnavailable if the disk hangs. The caller holds mu.
+func (s *Spool) syncUnlessSlow(ctx context.Context) error {
+	wait := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		wait, cancel = context.WithTimeout(ctx, time.Until(deadline)/10)
+		defer cancel()
+	}
+	if s.awaitDurable(wait, s.written) == nil {
+		return nil
+	}
+	if !s.syncBegan.IsZero() && time.Since(s.syncBegan) > syncTimeout {
+		return entropy.Errorf(entropy.CodeUnavailable, "it cannot record jobs: its disk has not completed an fsync within %s", syncTimeout)
+	}
+	return cmp.Or(s.failed, ctx.Err())
 }
 
 // awaitDurable blocks until the given number of records is durable. The caller holds mu.
@@ -53,6 +76,13 @@ func drain(c chan struct{}) {
 // syncDelay is how long an fsync is delayed to batch records, while no caller waits for it.
 const syncDelay = 50 * time.Millisecond
 
+// Compaction blocks all calls, and thus lease renewals, for two fsyncs. While an fsync takes slowSync or longer, it is
+// postponed until the file is slowGrowth times as large as [Config.CompactAt].
+const (
+	slowSync   = 500 * time.Millisecond
+	slowGrowth = 16
+)
+
 // syncer syncs written records in groups, until Close.
 func (s *Spool) syncer() {
 	defer close(s.done)
@@ -65,17 +95,22 @@ func (s *Spool) syncer() {
 		f, target := s.f, s.written
 		drain(s.dirty) // this fsync covers all records so far
 		drain(s.wanted)
+		s.syncBegan = time.Now()
 		s.mu.Unlock()
 		err := f.syncData()
 
 		s.mu.Lock()
+		took := time.Since(s.syncBegan)
+		s.syncBegan = time.Time{}
 		if err != nil {
 			// After a failed fsync the kernel may mark the lost pages clean, so a later success would be meaningless.
 			s.fail(fmt.Errorf("fsync spool: %w", err))
 			s.conf.Logger.Error("cannot sync the spool to disk; the worker is unfit until the disk works again", slog.Any("error", err))
 		} else if s.failed == nil { // otherwise target may count results that are only in memory
 			s.durable = max(s.durable, target)
-			s.compactIfWasteful()
+			if took < slowSync || s.size/slowGrowth >= s.conf.CompactAt {
+				s.compactIfWasteful()
+			}
 			s.broadcast()
 		}
 		s.mu.Unlock()

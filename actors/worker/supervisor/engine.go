@@ -328,7 +328,7 @@ func (e *Engine) Renew(ids []entropy.AssignmentID, trust time.Duration) {
 }
 
 // Held returns every assignment that is running or awaiting a verdict. It doubles as a health check: it succeeds only
-// if deadlines are being enforced and the spool can be synced.
+// if deadlines are being enforced and the disk neither fails nor hangs; see [spool.Spool.Held].
 func (e *Engine) Held(ctx context.Context) ([]entropy.Held, error) {
 	if err := e.watch.Check(ctx); err != nil {
 		return nil, err
