@@ -154,7 +154,7 @@ func (g *cgroup) populated() bool {
 	var b [256]byte
 	n, err := g.events.ReadAt(b[:], 0)
 	if n == 0 && err != nil {
-		return true // assume that it is populated
+		return !errors.Is(err, unix.ENODEV) // a removed cgroup is empty; after other errors, assume that it is populated
 	}
 	return !bytes.Contains(b[:n], []byte("populated 0"))
 }

@@ -407,6 +407,22 @@ func TestRecoverEndsWhatWasLeft(t *testing.T) {
 	}
 }
 
+// A run waits until its cgroup is empty, and another process may remove the empty cgroup first.
+func TestARemovedCgroupIsEmpty(t *testing.T) {
+	e := testEngine(t, t.TempDir())
+	if e.groups == nil {
+		t.Skip("cgroups are unavailable")
+	}
+	g, err := e.groups.open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.close()
+	if err := os.Remove(g.path); err != nil || g.populated() {
+		t.Errorf("after the removal: populated %t, error %v", g.populated(), err)
+	}
+}
+
 // proves W-6 (bad input): a command that cannot be executed fails with an explanation, and with the exit code that a
 // shell would use.
 func TestCannotExecute(t *testing.T) {
