@@ -61,8 +61,10 @@ type Node struct {
 	drained      atomic.Bool  // Drain was called
 	contact      atomic.Int64 // time of the control plane's last reply, in Unix nanoseconds
 	contactError atomic.Value // a string; see Rules.ContactError
-	away         atomic.Bool  // the control plane did not answer the last call
-	counters     struct{ claimed, refused, delivered, replayed, superseded, withheld atomic.Int64 }
+
+	lastInventory atomic.Pointer[inventoryRecord]
+	away          atomic.Bool // the control plane did not answer the last call
+	counters      struct{ claimed, refused, delivered, replayed, superseded, withheld atomic.Int64 }
 
 	publishing sync.Mutex // keeps older rules from replacing newer ones
 }

@@ -233,35 +233,6 @@ func (n *Node) registered(reg entropy.Registered) {
 		slog.Duration("lease_ttl", reg.LeaseTTL.D()), slog.Int("held", len(reg.Held)), slog.Int("to_stop", len(stops)))
 }
 
-// inventory returns all assignments that the node holds, by querying its executors.
-func (n *Node) inventory(ctx context.Context) ([]entropy.Held, error) {
-	all := n.slots.waiting()
-	for _, ex := range n.executors() {
-		expected, asked := n.slots.runningOn(ex), boottime.Now()
-		held, err := ex.held(ctx)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, held...)
-		n.reconcile(expected, held)
-		n.slots.reconcileGrants(ex, held, asked)
-	}
-	return all, nil
-}
-
-// reconcile frees the slots of expected assignments that the executor no longer reports as running.
-func (n *Node) reconcile(expected map[entropy.AssignmentID]entropy.JobID, held []entropy.Held) {
-	running := make(map[entropy.AssignmentID]bool, len(held))
-	for _, h := range held {
-		running[h.AssignmentID] = !h.Spooled
-	}
-	for id := range expected {
-		if !running[id] {
-			n.slots.release(id)
-		}
-	}
-}
-
 // run runs the session's goroutines until the session becomes stale or the node stops.
 func (s *session) run(claiming context.Context) {
 	var wg sync.WaitGroup
@@ -366,7 +337,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	slow := time.AfterFunc(patience/4, s.n.diskCheck().Wake)
-	held, err := s.n.inventory(ctx)
+	held, err := s.heartbeatInventory(ctx, min(patience/2, time.Second))
 	if slow.Stop(); err != nil {
 		return s.beatWithoutJobs(seq, patience, err)
 	}

@@ -321,8 +321,8 @@ func (s *Spool) exitsAfter(after uint64, limit int) []Exit {
 // Held syncs the spool, and returns every started assignment that has no verdict. After a disk error it first tries to
 // repair the file. It returns CodeUnavailable if it cannot, or if an fsync hangs.
 //
-// If ctx has a deadline, Held waits for the fsync for only a tenth of the remaining time, so that a slow disk does not
-// stop lease renewals. An assignment counts as running until its exit is durable.
+// If ctx has a deadline, Held waits at most 250 ms for the fsync, so that a slow disk does not delay lease renewals.
+// An assignment counts as running until its exit is durable.
 func (s *Spool) Held(ctx context.Context) ([]entropy.Held, error) {
 	if err := s.repair(); err != nil {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "it cannot record jobs: %v", err)

@@ -19,16 +19,18 @@ func (s *Spool) Sync(ctx context.Context) error {
 	return s.awaitDurable(ctx, s.written)
 }
 
-// syncTimeout is how long one fsync may take before the disk counts as hung.
-const syncTimeout = 30 * time.Second
+const (
+	slowSync    = 250 * time.Millisecond // how long Held waits for an fsync
+	syncTimeout = 30 * time.Second       // how long one fsync may take before the disk counts as hung
+)
 
-// syncUnlessSlow is like Sync, but stops waiting without an error after a tenth of the time until ctx's deadline. It
+// syncUnlessSlow is like Sync, but stops waiting without an error after slowSync, if ctx has a deadline. It
 // returns CodeUnavailable if the disk hangs. The caller holds mu.
 func (s *Spool) syncUnlessSlow(ctx context.Context) error {
 	wait := ctx
-	if deadline, ok := ctx.Deadline(); ok {
+	if _, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, time.Until(deadline)/10)
+		wait, cancel = context.WithTimeout(ctx, slowSync)
 		defer cancel()
 	}
 	if s.awaitDurable(wait, s.written) == nil {
@@ -76,13 +78,6 @@ func drain(c chan struct{}) {
 // syncDelay is how long an fsync is delayed to batch records, while no caller waits for it.
 const syncDelay = 50 * time.Millisecond
 
-// Compaction blocks all calls, and thus lease renewals, for two fsyncs. While an fsync takes slowSync or longer, it is
-// postponed until the file is slowGrowth times as large as [Config.CompactAt].
-const (
-	slowSync   = 500 * time.Millisecond
-	slowGrowth = 16
-)
-
 // syncer syncs written records in groups, until Close.
 func (s *Spool) syncer() {
 	defer close(s.done)
@@ -100,7 +95,6 @@ func (s *Spool) syncer() {
 		err := f.syncData()
 
 		s.mu.Lock()
-		took := time.Since(s.syncBegan)
 		s.syncBegan = time.Time{}
 		if err != nil {
 			// After a failed fsync the kernel may mark the lost pages clean, so a later success would be meaningless.
@@ -108,9 +102,7 @@ func (s *Spool) syncer() {
 			s.conf.Logger.Error("cannot sync the spool to disk; the worker is unfit until the disk works again", slog.Any("error", err))
 		} else if s.failed == nil { // otherwise target may count results that are only in memory
 			s.durable = max(s.durable, target)
-			if took < slowSync || s.size/slowGrowth >= s.conf.CompactAt {
-				s.compactIfWasteful()
-			}
+			s.compactIfWasteful()
 			s.broadcast()
 		}
 		s.mu.Unlock()

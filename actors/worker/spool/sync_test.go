@@ -11,9 +11,9 @@ import (
 )
 
 // openSlow returns a spool whose fsyncs each block until the test completes them.
-func openSlow(t *testing.T, compactAt int64) (*Spool, *memory) {
+func openSlow(t *testing.T) (*Spool, *memory) {
 	m := newMemory(nil)
-	s, err := open(Config{Path: spoolName, CompactAt: compactAt}, m)
+	s, err := open(Config{Path: spoolName}, m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func openSlow(t *testing.T, compactAt int64) (*Spool, *memory) {
 
 func TestHeldDuringASlowSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := openSlow(t, 0)
+		s, m := openSlow(t)
 		heartbeat := func() ([]entropy.Held, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -49,27 +49,4 @@ func TestHeldDuringASlowSync(t *testing.T) {
 			t.Errorf("recovered disk: got %+v, %v; want one result", held, err)
 		}
 	})
-}
-
-func TestASlowDiskPostponesCompaction(t *testing.T) {
-	const compactAt = 4 << 10
-	for _, c := range []struct {
-		sync      time.Duration
-		size      int64
-		compacted bool
-	}{{0, compactAt, true}, {slowSync, compactAt, false}, {slowSync, slowGrowth * compactAt, true}} {
-		synctest.Test(t, func(t *testing.T) {
-			s, m := openSlow(t, compactAt)
-			for a := start("a"); s.size < c.size; {
-				s.Start([]Start{a})
-				s.Decide([]Decision{{AssignmentID: a.AssignmentID}})
-			}
-			<-m.begun
-			await.Elapse(c.sync)
-			m.finish <- struct{}{}
-			if err := s.Sync(t.Context()); err != nil || s.size < compactAt != c.compacted {
-				t.Errorf("%+v: the spool has %d bytes, error %v", c, s.size, err)
-			}
-		})
-	}
 }

@@ -2,7 +2,9 @@ package hostcheck
 
 import (
 	"testing"
+	"time"
 
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -48,26 +50,35 @@ func TestADiskErrorInAnArtifactFailsTheAttempt(t *testing.T) {
 	user.Sh("entropy job job -o json | grep 'cannot read the artifact .*bad'")
 }
 
-// One fsync of a worker's spool takes twice as long as a lease. Its job keeps the lease until the disk counts as hung,
-// and the worker recovers when the fsync completes.
+// One write or fsync of a worker's spool takes twice as long as a lease. Its job keeps the lease until the disk counts
+// as hung, and the worker recovers when the call completes.
 func TestAJobOutlastsASlowDisk(t *testing.T) {
 	testenv.Root(t, "tracing the supervisor")
 	testenv.Program(t, "strace")
 	t.Parallel()
-	bed := testbed.New(t)
-	bed.Sh("chown %d .", testbed.Nobody)
-	user := bed.As(testbed.Nobody)
-	user.Control("--heartbeat 1s")
-	user.Worker("w", "--slots 2")
-	user.Sh(`entropy submit --id job --key k -- sh -c 'echo started >> $0/runs; until test -e $0/go; do sleep 0.2; done' $PWD`)
-	user.Until("test -s runs")
-	slow := bed.Start("strace", "strace -f -e trace=fdatasync -e inject=fdatasync:delay_exit=1000s -p $(cat w/worker-state/supervisor.lock)")
-	slow.Await("attached")
-	user.Sh("entropy submit --id other -- true")
-	user.Until("entropy status | grep -E 'worker w is (unfit.*fsync within 30s|lost)'")
-	slow.Kill()
-	user.Until("touch go; entropy wait job other && entropy submit --wait -- true")
-	if runs := bed.Read("runs"); runs != "started\n" {
-		t.Errorf("the job's runs: %q", runs)
+	for call, hung := range map[string]string{
+		"fdatasync": "entropy status | grep -E 'worker w is (unfit.*fsync within 30s|lost)'",
+		"pwrite64":  "grep 'skipping the heartbeat' w.log || entropy status | grep 'worker w is unfit'",
+	} {
+		t.Run(call, func(t *testing.T) {
+			t.Parallel()
+			bed := testbed.New(t)
+			bed.Sh("chown %d .", testbed.Nobody)
+			user := bed.As(testbed.Nobody)
+			user.Control("--heartbeat 1s")
+			user.Worker("w", "--slots 2")
+			user.Sh(`entropy submit --id job --key k --grace 1s -- sh -c 'echo started >> $0/runs; until test -e $0/go; do sleep 0.2; done' $PWD`)
+			user.Until("test -s runs")
+			slow := bed.Start("strace", "strace -f -e trace="+call+" -e inject="+call+":delay_exit=1000s -p $(cat w/worker-state/supervisor.lock)")
+			slow.Await("attached")
+			user.Sh("entropy submit --id other -- true")
+			await.Elapse(16 * time.Second) // longer than a lease
+			user.Until("%s", hung)
+			slow.Kill()
+			user.Until("touch go; entropy wait job other && entropy submit --wait -- true")
+			if runs := bed.Read("runs"); runs != "started\n" {
+				t.Errorf("the job's runs: %q", runs)
+			}
+		})
 	}
 }
