@@ -69,7 +69,7 @@ func openHandlers(conf Config) (*handlers, error) {
 	h := &handlers{conf: conf, runs: map[entropy.AssignmentID]*handlerRun{}, made: map[entropy.AssignmentID]bool{},
 		idle: make(chan struct{}), ended: newQueue[spool.Exit]()}
 	h.life, h.end = context.WithCancel(context.Background())
-	h.grants = grantqueue.New(boottime.Now, func(items []supervisor.StartItem) error { _, err := h.start(h.life, items); return err })
+	h.grants = grantqueue.New(boottime.Now, func(items []supervisor.StartItem, by time.Duration) error { _, err := h.startBy(items, by); return err })
 	var err error
 	if h.root, err = workspace.OpenRoot(state); err != nil {
 		return nil, err
@@ -152,6 +152,11 @@ func (h *handlers) check(a *entropy.Assignment) error {
 }
 
 func (h *handlers) start(_ context.Context, items []supervisor.StartItem) ([]*entropy.Error, error) {
+	return h.startBy(items, 0)
+}
+
+// startBy is like start, with a start deadline; see [grantqueue.Record].
+func (h *handlers) startBy(items []supervisor.StartItem, by time.Duration) ([]*entropy.Error, error) {
 	now := time.Now().UTC()
 	starts := make([]spool.Start, len(items))
 	for i := range items {
@@ -164,7 +169,7 @@ func (h *handlers) start(_ context.Context, items []supervisor.StartItem) ([]*en
 	if h.closing {
 		return nil, errors.New("the node is stopping")
 	}
-	fresh, err := h.spool.Start(starts)
+	fresh, err := grantqueue.Record(h.spool, starts, by)
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 	e := &Engine{log: log, idle: make(chan struct{}), closing: make(chan struct{}), removal: make(chan entropy.AssignmentID, 1024), consoles: newConsoles()}
 	e.stopping, e.beginStop = context.WithCancel(context.Background())
 	e.shortageWait, e.ceiling = shortageWait, ownCeiling()
-	e.grants = grantqueue.New(boottime.Now, func(items []StartItem) error { _, err := e.Start(items); return err })
+	e.grants = grantqueue.New(boottime.Now, func(items []StartItem, by time.Duration) error { _, err := e.startBy(items, by); return err })
 	var err error
 	if e.bootID, err = boottime.BootID(); err != nil {
 		return nil, err
@@ -192,7 +192,10 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 
 // Start starts assignments whose ACK was confirmed. It ignores any that are already running or awaiting a verdict.
 // It returns one error or nil per item; an item with an error was neither started nor recorded.
-func (e *Engine) Start(items []StartItem) ([]*entropy.Error, error) {
+func (e *Engine) Start(items []StartItem) ([]*entropy.Error, error) { return e.startBy(items, 0) }
+
+// startBy is like Start, with a start deadline; see [grantqueue.Record].
+func (e *Engine) startBy(items []StartItem, by time.Duration) ([]*entropy.Error, error) {
 	results := make([]*entropy.Error, len(items))
 	starts := make([]spool.Start, 0, len(items))
 	index := make([]int, 0, len(items))
@@ -211,7 +214,7 @@ func (e *Engine) Start(items []StartItem) ([]*entropy.Error, error) {
 	if e.ending {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "the supervisor is stopping")
 	}
-	fresh, err := e.spool.Start(starts)
+	fresh, err := grantqueue.Record(e.spool, starts, by)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ type Report struct {
 // Queue holds the grants of one executor. It is safe for concurrent use.
 type Queue[T any] struct {
 	now   func() time.Duration
-	start func([]T) error
+	start func([]T, time.Duration) error
 
 	mu       sync.Mutex
 	pools    map[uint32]*pool[T]
@@ -85,8 +85,8 @@ type run[T any] struct {
 }
 
 // New returns an empty queue. It calls start with its lock held. That function must either record all the jobs in the
-// spool and start them, or return an error and start none.
-func New[T any](now func() time.Duration, start func([]T) error) *Queue[T] {
+// spool and start them, or return an error and start none; see [Record].
+func New[T any](now func() time.Duration, start func(jobs []T, startBy time.Duration) error) *Queue[T] {
 	return &Queue[T]{now: now, start: start, pools: map[uint32]*pool[T]{}, running: map[entropy.AssignmentID]run[T]{}}
 }
 
@@ -144,11 +144,11 @@ func (q *Queue[T]) fill(p *pool[T], now time.Duration) {
 	if len(next) == 0 {
 		return
 	}
-	jobs, allowed := make([]T, len(next)), now >= p.pausedUntil
+	jobs, startBy := make([]T, len(next)), next[0].StartBy
 	for i := range next {
-		jobs[i], allowed = next[i].Job, allowed && now < next[i].StartBy
+		jobs[i], startBy = next[i].Job, min(startBy, next[i].StartBy)
 	}
-	if !allowed || q.start(jobs) != nil { // the jobs come back as normal assignments, and that path reports the error
+	if now < p.pausedUntil || now >= startBy || q.start(jobs, startBy) != nil { // the jobs come back as normal assignments, and that path reports the error
 		q.giveBack(p)
 		return
 	}

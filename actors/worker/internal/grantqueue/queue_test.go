@@ -22,7 +22,7 @@ type lab struct {
 // newLab returns a queue in which the jobs a and b are running, and c to h are waiting.
 func newLab() *lab {
 	l := new(lab)
-	l.Queue = New(func() time.Duration { return l.clock }, func(jobs []string) error {
+	l.Queue = New(func() time.Duration { return l.clock }, func(jobs []string, _ time.Duration) error {
 		if l.err == nil {
 			l.started += strings.Join(jobs, "")
 		}
