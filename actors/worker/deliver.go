@@ -68,6 +68,16 @@ func newOutbox() *outbox {
 		replays: map[entropy.AssignmentID]bool{}}
 }
 
+// list returns the assignments whose results are being delivered.
+func (o *outbox) list() (list []entropy.Held) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id, r := range o.tracked {
+		list = append(list, entropy.Held{JobID: r.exit.Completion.JobID, AssignmentID: id})
+	}
+	return list
+}
+
 // expectReplay notes that a result was already in the spool when this agent started.
 func (o *outbox) expectReplay(id entropy.AssignmentID) {
 	o.mu.Lock()

@@ -79,6 +79,7 @@ func (g *granting) Directives(ctx context.Context, q entropy.DirectivesRequest) 
 func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
 	reply, err := g.fabric.Heartbeat(ctx, h)
 	reply.Directives.Recall = min(reply.Directives.Version, 1)
+	reply.Directives.Version = 0 // only the poll learns the version, because it finishes the recall before it reports that
 	return reply, err
 }
 

@@ -78,11 +78,11 @@ func (s *session) heartbeatInventory(ctx context.Context, wait time.Duration) ([
 	return s.n.estimateInventory(last.held), nil
 }
 
-// estimateInventory updates an earlier inventory from the node's slots. An assignment that has left its slot counts as
-// spooled, which keeps its lease until its result can be delivered.
+// estimateInventory updates an earlier inventory from the node's slots. An open grant, or an assignment that has left
+// its slot, counts as spooled. That renews its lease without claiming that it is running.
 func (n *Node) estimateInventory(earlier []entropy.Held) []entropy.Held {
 	all := make(map[entropy.AssignmentID]entropy.Held, len(earlier))
-	for _, h := range earlier {
+	for _, h := range slices.Concat(n.slots.listGrants(), n.out.list(), earlier) {
 		h.Spooled = true
 		all[h.AssignmentID] = h
 	}

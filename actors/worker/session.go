@@ -377,6 +377,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	s.n.noteContact()
 	s.renew(ctx, held, &reply, sent-max(0, reply.Deduct.D()))
 	s.applyDirectives(reply.Directives)
+	s.work.Go(func() { s.forwardDirectives(reply.Directives) })
 	s.followSetups(ctx, held, reply.Proceed)
 	s.repeatAcks(held)
 	if len(held) > 0 {
@@ -437,15 +438,20 @@ func (s *session) directives() {
 		wait.Reset()
 		s.n.noteContact()
 		s.applyDirectives(d)
+		s.forwardDirectives(d)
 	}
 }
 
-// applyDirectives applies directives. It is idempotent.
+// applyDirectives applies directives to the agent. It is idempotent.
 func (s *session) applyDirectives(d entropy.Directives) {
 	s.n.triggers.obey(s.reg.Incarnation, d, time.Now())
 	if s.n.directives.set(d) {
 		s.n.slots.signal()
 	}
+}
+
+// forwardDirectives passes directives on to the executors, which can block on a stalled disk. It is idempotent.
+func (s *session) forwardDirectives(d entropy.Directives) {
 	s.recall(d.Recall)
 	s.n.stop(d.Stop)
 	s.saveForOthers(d.Save)

@@ -70,6 +70,16 @@ func (s *slots) openGrants() int {
 	return len(s.grants.open)
 }
 
+// listGrants returns the open grants.
+func (s *slots) listGrants() (list []entropy.Held) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, h := range s.grants.open {
+		list = append(list, entropy.Held{JobID: h.job, AssignmentID: id})
+	}
+	return list
+}
+
 // followGrants applies an executor's report of started and returned grants.
 func (s *slots) followGrants(r grantqueue.Report) {
 	s.mu.Lock()

@@ -3,7 +3,7 @@
 //
 // # Guarantees
 //
-//   - [Spool.Exits] and [Spool.Held] report only durable exits, so a crash cannot lose a result that was reported.
+//   - [Spool.Exits] returns only durable exits, so a crash cannot lose a result that was reported.
 //   - An exit is removed only by [Spool.Decide], after the control plane's verdict.
 //   - Completion numbers increase for the life of the spool. A new spool has a new random ID, so a worker that lost
 //     its disk never repeats a pair of ID and number.

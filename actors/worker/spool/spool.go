@@ -322,7 +322,7 @@ func (s *Spool) exitsAfter(after uint64, limit int) []Exit {
 // repair the file. It returns CodeUnavailable if it cannot, or if an fsync hangs.
 //
 // If ctx has a deadline, Held waits at most 250 ms for the fsync, so that a slow disk does not delay lease renewals.
-// An assignment counts as running until its exit is durable.
+// The list may then include records that are not durable yet.
 func (s *Spool) Held(ctx context.Context) ([]entropy.Held, error) {
 	if err := s.repair(); err != nil {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "it cannot record jobs: %v", err)
@@ -334,7 +334,7 @@ func (s *Spool) Held(ctx context.Context) ([]entropy.Held, error) {
 	}
 	out := make([]entropy.Held, 0, len(s.entries))
 	for id, e := range s.entries {
-		out = append(out, entropy.Held{JobID: e.start.JobID, AssignmentID: id, Spooled: e.exit != nil && e.mark <= s.durable, GPUs: e.start.GPUs})
+		out = append(out, entropy.Held{JobID: e.start.JobID, AssignmentID: id, Spooled: e.exit != nil, GPUs: e.start.GPUs})
 	}
 	return out, nil
 }

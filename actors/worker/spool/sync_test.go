@@ -37,8 +37,8 @@ func TestHeldDuringASlowSync(t *testing.T) {
 		s.Exit(exit("a"))
 		<-m.begun
 		await.Elapse(syncTimeout - time.Second)
-		if held, err := heartbeat(); err != nil || len(held) != 1 || held[0].Spooled {
-			t.Errorf("slow disk: got %+v, %v; want one running assignment", held, err)
+		if held, err := heartbeat(); err != nil || len(held) != 1 || !held[0].Spooled {
+			t.Errorf("slow disk: got %+v, %v; want one result", held, err)
 		}
 		await.Elapse(time.Second)
 		if _, err := heartbeat(); entropy.ErrorCode(err) != entropy.CodeUnavailable {

@@ -1,6 +1,7 @@
 package hostcheck
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -80,5 +81,31 @@ func TestAJobOutlastsASlowDisk(t *testing.T) {
 				t.Errorf("the job's runs: %q", runs)
 			}
 		})
+	}
+}
+
+// A snapshot freezes a worker's file system for longer than a lease, during an array of short jobs. No job runs twice.
+func TestShortJobsOutlastAFrozenDisk(t *testing.T) {
+	testenv.Root(t, "a loop mount")
+	fsfreeze := testenv.Program(t, "fsfreeze", "/usr/sbin/fsfreeze")
+	t.Parallel()
+	bed := testbed.New(t)
+	bed.Sh(`truncate -s 1G disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q disk; mkdir w; mount -o loop disk w; rmdir w/lost+found
+		chmod 700 w; chown %d . w`, testbed.Nobody)
+	t.Cleanup(func() { bed.Sh("umount -l w") })
+	user := bed.As(testbed.Nobody)
+	user.Control("")
+	user.Worker("w", "--slots 4")
+	user.Sh(`entropy submit --id long --key k --grace 1s -- sh -c 'echo long >> $0/runs; until test -e $0/go; do sleep 0.2; done' $PWD`)
+	user.Until("test -s runs")
+	user.Sh(`entropy submit --id short --array 1-600 -- sh -c 'echo {} >> $0/runs' $PWD`)
+	bed.Sh("tail -n +1 -f runs | { head -n 100 >/dev/null; mountpoint -q w && %s -f w; }", fsfreeze)
+	t.Cleanup(func() { bed.Sh("%s -u w || true", fsfreeze) })
+	user.Worker("healthy", "--slots 2")
+	await.Elapse(18 * time.Second)
+	bed.Sh("%s -u w; touch go", fsfreeze)
+	user.Until("entropy wait long short")
+	if runs := strings.Count(bed.Read("runs"), "\n"); runs != 601 {
+		t.Errorf("601 jobs ran %d times", runs)
 	}
 }
