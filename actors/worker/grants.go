@@ -93,13 +93,17 @@ func (n *Node) pollGrants(ctx context.Context, recall bool) (err error) {
 }
 
 // recall gives the granted jobs that have not started back to the control plane, at its request. The argument is the
-// number of the last claim that the request covers. A number that was already handled is ignored.
-func (s *session) recall(through uint64) {
+// number of the last claim that the request covers. A number that was already handled is ignored, and recall then returns false.
+func (s *session) recall(through uint64) bool {
 	s.recalls.mu.Lock()
 	defer s.recalls.mu.Unlock()
-	if through > s.recalls.through && s.n.pollGrants(s.ctx, true) == nil { // on failure, the next directives repeat the recall
+	if through <= s.recalls.through {
+		return false
+	}
+	if s.n.pollGrants(s.ctx, true) == nil { // on failure, the next directives repeat the recall
 		s.recalls.through = through
 	}
+	return true
 }
 
 // watchGrants polls the executors while they have grants. It needs no session.

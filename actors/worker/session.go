@@ -452,7 +452,9 @@ func (s *session) applyDirectives(d entropy.Directives) {
 
 // forwardDirectives passes directives on to the executors, which can block on a stalled disk. It is idempotent.
 func (s *session) forwardDirectives(d entropy.Directives) {
-	s.recall(d.Recall)
-	s.n.stop(d.Stop)
+	s.n.stop(d.Stop) // first, because a recall waits for the disk
+	if s.recall(d.Recall) {
+		s.n.stop(d.Stop) // a grant may have started meanwhile
+	}
 	s.saveForOthers(d.Save)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 )
 
-// Target is a run that a [Watch] can stop. Its methods are called with no locks held, from the watch's goroutine
-// or from the caller of Stop.
+// Target is a run that a [Watch] can stop. Its methods are called with no locks held, from the watch's goroutines
+// or from the caller of Stop. A call that blocks does not delay other runs.
 type Target interface {
 	// Term asks the run to exit. The run reports the reason in its result, unless it had already exited.
 	Term(entropy.Reason)
@@ -36,6 +36,7 @@ type Watch struct {
 type watched struct {
 	Limits
 	target Target
+	acted  chan struct{} // closed when the latest action has finished; only loop uses it
 }
 
 // NewWatch starts a watch; Close ends it.
@@ -166,13 +167,23 @@ func (w *Watch) set(at time.Duration) {
 
 func (w *Watch) loop() {
 	defer close(w.done)
+	var actions sync.WaitGroup
+	defer actions.Wait()
 	for w.alarm.Wait() == nil {
 		for _, d := range w.due() {
-			if d.act == Term {
-				d.run.target.Term(d.reason)
-			} else {
-				d.run.target.Kill()
-			}
+			previous, acted := d.run.acted, make(chan struct{})
+			d.run.acted = acted
+			actions.Go(func() {
+				defer close(acted)
+				if previous != nil {
+					<-previous // Kill must follow Term, which sets the reason
+				}
+				if d.act == Term {
+					d.run.target.Term(d.reason)
+				} else {
+					d.run.target.Kill()
+				}
+			})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -579,6 +580,17 @@ func TestZombieDoesNotBlockTheResult(t *testing.T) {
 			(sleep 600 & exec setsid env -i perl -e '$| = 1; print "\n"; select undef, undef, undef, 0.01 while -e "up"' >up) & read _ <up`))
 		if x.Completion.Outcome != entropy.OutcomeSucceeded {
 			t.Fatalf("completion %+v", x.Completion)
+		}
+	})
+}
+
+func TestAStalledMarkerDoesNotBlockAStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stall, began := make(chan error), time.Now()
+		defer close(stall)
+		writeMarker(StartItem{}.As, func() error { return <-stall })
+		if waited := time.Since(began); waited != markerTimeout {
+			t.Errorf("waited %s, want %s", waited, markerTimeout)
 		}
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -93,15 +94,29 @@ func (r *run) Term(reason entropy.Reason) {
 		r.builder.Term(reason)
 	}
 	if r.batch != nil {
-		_ = r.item.As.Do(r.batch.job.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
+		writeMarker(r.item.As, r.batch.job.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
 	}
 	if r.tree != nil && r.item.Assignment.Guest() {
-		_ = r.item.As.Do(func() error { r.ledger().MarkStopping(); return nil }) // if this fails, the guest relies on the signal alone
+		ledger := r.ledger()
+		writeMarker(r.item.As, func() error { ledger.MarkStopping(); return nil }) // if this fails, the guest relies on the signal alone
 	}
 	if r.tree != nil {
 		r.tree.term()
 	}
 	r.console.hangup(r.tree)
+}
+
+// markerTimeout is how long Term waits for each of its two marker files. Together they stay within a lease's safety margin.
+const markerTimeout = 400 * time.Millisecond
+
+// writeMarker calls write as the given account. It waits at most markerTimeout, so that a run can be killed on a stalled disk.
+func writeMarker(as runas.Account, write func() error) {
+	done := make(chan error, 1)
+	go func() { done <- as.Do(write) }()
+	select {
+	case <-done:
+	case <-time.After(markerTimeout):
+	}
 }
 
 // Kill implements deadline.Target. It kills the run's processes.
@@ -324,7 +339,9 @@ func (r *run) spawn(b *slot) error {
 	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, session: session,
 		began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent(), meter: r.meter}
 	if b.cgroup == nil {
+		r.mu.Unlock() // the write can block, and the process must remain killable
 		r.rememberProcess(pid, asked)
+		r.mu.Lock()
 	}
 	r.startMeasuring(b)
 	return nil
