@@ -11,7 +11,7 @@ import (
 )
 
 // Target is a run that a [Watch] can stop. Its methods are called with no locks held, from the watch's goroutines
-// or from the caller of Stop. A call that blocks does not delay other runs.
+// or from the caller of Stop. A call that blocks does not delay other runs' deadlines.
 type Target interface {
 	// Term asks the run to exit. The run reports the reason in its result, unless it had already exited.
 	Term(entropy.Reason)
@@ -130,7 +130,7 @@ func (w *Watch) Obey(d entropy.StopDirective) {
 	}
 }
 
-// Check waits for one iteration of the watch loop, which proves that deadlines are being enforced.
+// Check waits for one iteration of the watch loop, which proves that it is running.
 // It fails if ctx ends first.
 func (w *Watch) Check(ctx context.Context) error {
 	w.mu.Lock()

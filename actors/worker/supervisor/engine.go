@@ -112,6 +112,7 @@ type Engine struct {
 
 	lastWasBrief atomic.Bool // the most recently ended run was shorter than briefRun
 
+	starting sync.Map // entropy.StopDirective by assignment, while its start is being recorded; zero unless it was stopped
 	runs     sync.Map // *run by assignment, until it has finished
 	reading  sync.Map // assignments whose program has exited and whose artifacts are being collected
 	programs sync.Map // *measured by assignment, while its command or setup runs
@@ -208,6 +209,8 @@ func (e *Engine) startBy(items []StartItem, by time.Duration) ([]*entropy.Error,
 			JobID: it.Assignment.JobID, AssignmentID: it.Assignment.AssignmentID, GPUs: it.Assignment.GPUs,
 			Attempt: it.Assignment.Attempt, BootID: e.bootID, Cgroup: e.slots.dir(), At: time.Now().UTC()})
 		index = append(index, i)
+		e.starting.LoadOrStore(it.Assignment.AssignmentID, entropy.StopDirective{})
+		defer e.starting.Delete(it.Assignment.AssignmentID)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -247,6 +250,10 @@ func (e *Engine) begin(it StartItem) {
 	e.running++
 	e.runs.Store(it.Assignment.AssignmentID, r)
 	e.watch.Add(it.Assignment.AssignmentID, it.limits(), r)
+	v, _ := e.starting.Load(it.Assignment.AssignmentID)
+	if stop, _ := v.(entropy.StopDirective); stop.AssignmentID != "" {
+		e.watch.Obey(stop)
+	}
 	retry.Wake(e.begun)
 	go r.main()
 }
@@ -311,9 +318,10 @@ func (e *Engine) charge(c *entropy.Completion) {
 }
 
 // Stop sends TERM to the given assignments, and kills their process trees after the grace period. It ignores
-// assignments that are not running.
+// assignments that are neither starting nor running.
 func (e *Engine) Stop(stops []entropy.StopDirective) {
 	for _, s := range stops {
+		e.starting.CompareAndSwap(s.AssignmentID, entropy.StopDirective{}, s)
 		e.watch.Obey(s)
 	}
 }
@@ -331,7 +339,7 @@ func (e *Engine) Renew(ids []entropy.AssignmentID, trust time.Duration) {
 }
 
 // Held returns every assignment that is running or awaiting a verdict. It doubles as a health check: it succeeds only
-// if deadlines are being enforced and the disk neither fails nor hangs; see [spool.Spool.Held].
+// if the deadline watch is running and the disk neither fails nor hangs; see [spool.Spool.Held].
 func (e *Engine) Held(ctx context.Context) ([]entropy.Held, error) {
 	if err := e.watch.Check(ctx); err != nil {
 		return nil, err

@@ -594,3 +594,16 @@ func TestAStalledMarkerDoesNotBlockAStop(t *testing.T) {
 		}
 	})
 }
+
+func TestAStopDuringABlockedStart(t *testing.T) {
+	e, ran := testEngine(t, t.TempDir()), filepath.Join(t.TempDir(), "ran")
+	e.mu.Lock() // as during a write to a stalled disk
+	go e.Start([]StartItem{sh("a", "touch "+ran)})
+	await.Until(t, "the start to block", func() bool { _, ok := e.starting.Load(entropy.AssignmentID("a")); return ok })
+	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	e.mu.Unlock()
+	c := nextExit(t, e, 0).Completion
+	if _, err := os.Stat(ran); err == nil || c.Reason != entropy.ReasonCancel {
+		t.Errorf("ran: %t, completion %+v; want it canceled before its start", err == nil, c)
+	}
+}
