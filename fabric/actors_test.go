@@ -100,7 +100,9 @@ func TestJobToken(t *testing.T) {
 			continue
 		}
 		status, body := l.askWith(token, method, path, "{}")
-		if hidden := status == http.StatusNotFound && strings.HasPrefix(path, "/v1/jobs/"); !hidden && status != http.StatusForbidden && status != http.StatusUnauthorized {
+		// After many rejected credentials, the server answers 429 instead of 401.
+		rejected := status == http.StatusUnauthorized || status == http.StatusTooManyRequests && strings.Contains(body, "without a valid credential")
+		if hidden := status == http.StatusNotFound && strings.HasPrefix(path, "/v1/jobs/"); !hidden && !rejected && status != http.StatusForbidden {
 			t.Errorf("%s: %d %.200s", route, status, body)
 		}
 	}
