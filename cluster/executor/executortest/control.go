@@ -316,10 +316,13 @@ func (c *Control) Action(id entropy.ActionID) Action {
 	return a
 }
 
+// actionTimeout must exceed the 30 s after which a lost pull request or report is repeated.
+const actionTimeout = 2 * time.Minute
+
 // Until waits until an action satisfies ok, and returns it. The "what" argument describes the condition in the failure message.
 func (c *Control) Until(id entropy.ActionID, what string, ok func(a Action) bool) Action {
 	c.tb.Helper()
-	limit := time.After(readyIn)
+	limit := time.After(actionTimeout)
 	for {
 		c.mu.Lock()
 		changed := c.changed
@@ -331,7 +334,7 @@ func (c *Control) Until(id entropy.ActionID, what string, ok func(a Action) bool
 		select {
 		case <-changed:
 		case <-limit:
-			c.tb.Fatalf("not %s in time: the action is %s after %s", what, a.State, story(a))
+			c.tb.Fatalf("not %s in time: the action is %s after %s%d orders are waiting", what, a.State, story(a), c.Waiting(a.req.Command))
 		}
 	}
 }
