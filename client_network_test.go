@@ -116,6 +116,7 @@ func TestClientNotHTTP(t *testing.T) {
 
 // proves S-3, attack 11: errors describe TLS mismatches, and the token is never sent to an unverified server.
 func TestClientTLS(t *testing.T) {
+	x509.SystemCertPool() // load the roots now, so that this does not count against the handshake timeout
 	var secrets atomic.Int64
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "" {
