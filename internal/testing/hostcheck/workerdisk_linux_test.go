@@ -10,6 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
+// mountWorkerDisk mounts a new ext4 file system as the data directory of the worker w.
+func mountWorkerDisk(t *testing.T, bed *testbed.Bed) {
+	t.Helper()
+	bed.Sh(`truncate -s 1G disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q disk; mkdir w; mount -o loop disk w; rmdir w/lost+found
+		chmod 700 w; chown %d . w`, testbed.Nobody)
+	t.Cleanup(func() { bed.Sh("umount -l w") })
+}
+
 // A job ends while writes to its worker's spool fail. The worker reports why it is unfit, recovers automatically, and
 // delivers the result.
 func TestABusyWorkerOutlastsADiskError(t *testing.T) {
@@ -17,9 +25,7 @@ func TestABusyWorkerOutlastsADiskError(t *testing.T) {
 	testenv.Program(t, "mkfs.ext4", "/usr/sbin/mkfs.ext4")
 	t.Parallel()
 	bed := testbed.New(t)
-	bed.Sh(`truncate -s 1G disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q disk; mkdir w; mount -o loop disk w; rmdir w/lost+found
-		chmod 700 w; chown %d . w`, testbed.Nobody)
-	t.Cleanup(func() { bed.Sh("umount -l w") })
+	mountWorkerDisk(t, bed)
 	user := bed.As(testbed.Nobody)
 	user.Control("")
 	user.Worker("w", "")
@@ -90,9 +96,7 @@ func TestShortJobsOutlastAFrozenDisk(t *testing.T) {
 	fsfreeze := testenv.Program(t, "fsfreeze", "/usr/sbin/fsfreeze")
 	t.Parallel()
 	bed := testbed.New(t)
-	bed.Sh(`truncate -s 1G disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q disk; mkdir w; mount -o loop disk w; rmdir w/lost+found
-		chmod 700 w; chown %d . w`, testbed.Nobody)
-	t.Cleanup(func() { bed.Sh("umount -l w") })
+	mountWorkerDisk(t, bed)
 	user := bed.As(testbed.Nobody)
 	user.Control("")
 	user.Worker("w", "--slots 4")
