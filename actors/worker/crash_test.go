@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // doomedJobs returns the jobs of the agent that will be killed: two commands that run until a file appears, one that
@@ -169,6 +170,29 @@ func TestEverythingKilledAtOnce(t *testing.T) {
 	}
 	if err := os.WriteFile(dir+"/go", nil, 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestAStopDuringABlockedHandlerStart(t *testing.T) {
+	never := map[string]Handler{"h": func(context.Context, *Run) (any, error) { t.Error("the handler ran"); return nil, nil }}
+	h, err := openHandlers(mustDefaults(t, Config{DataDir: t.TempDir(), Name: "w", Service: newFabric(t), Handlers: never}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.close()
+	defer h.shut(t.Context())
+	h.mu.Lock() // as during a write to a stalled disk
+	go h.start(t.Context(), []supervisor.StartItem{{Assignment: entropy.Assignment{JobID: "j", AssignmentID: "a", Spec: entropy.JobSpec{Handler: "h"}}}})
+	func() {
+		defer h.mu.Unlock()
+		await.Until(t, "a stop to reach the blocked start", func() bool {
+			_ = h.stop(t.Context(), []entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+			_, ok := h.starting.Stopped("a")
+			return ok
+		})
+	}()
+	if xs, err := h.exits(t.Context(), 0, 1); err != nil || xs[0].Completion.Reason != entropy.ReasonCancel {
+		t.Errorf("exits %+v, %v; want a cancellation", xs, err)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
@@ -32,7 +33,8 @@ type handlers struct {
 	root  *workspace.Root
 	pacer *pacer
 
-	grants *grantqueue.Queue[supervisor.StartItem]
+	grants   *grantqueue.Queue[supervisor.StartItem]
+	starting earlystop.Set
 
 	mu      sync.Mutex
 	runs    map[entropy.AssignmentID]*handlerRun
@@ -163,6 +165,8 @@ func (h *handlers) startBy(items []supervisor.StartItem, by time.Duration) ([]*e
 		it := &items[i]
 		starts[i] = spool.Start{JobID: it.Assignment.JobID, AssignmentID: it.Assignment.AssignmentID, Attempt: it.Assignment.Attempt, GPUs: it.Assignment.GPUs,
 			BootID: h.conf.bootID, At: now}
+		h.starting.Add(it.Assignment.AssignmentID)
+		defer h.starting.Remove(it.Assignment.AssignmentID)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -193,6 +197,9 @@ func (h *handlers) begin(it *supervisor.StartItem) {
 	}
 	h.runs[id] = r
 	h.watch.Add(id, l, r)
+	if stop, ok := h.starting.Stopped(id); ok {
+		h.watch.Obey(stop)
+	}
 	go r.main()
 }
 
@@ -299,6 +306,7 @@ func (h *handlers) updateGrants(_ context.Context, o grantOrder) (grantqueue.Rep
 
 func (h *handlers) stop(_ context.Context, stops []entropy.StopDirective) error {
 	for _, s := range stops {
+		h.starting.Stop(s)
 		h.watch.Obey(s)
 	}
 	return nil

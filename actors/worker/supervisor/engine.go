@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
@@ -112,7 +113,7 @@ type Engine struct {
 
 	lastWasBrief atomic.Bool // the most recently ended run was shorter than briefRun
 
-	starting sync.Map // entropy.StopDirective by assignment, while its start is being recorded; zero unless it was stopped
+	starting earlystop.Set
 	runs     sync.Map // *run by assignment, until it has finished
 	reading  sync.Map // assignments whose program has exited and whose artifacts are being collected
 	programs sync.Map // *measured by assignment, while its command or setup runs
@@ -209,8 +210,8 @@ func (e *Engine) startBy(items []StartItem, by time.Duration) ([]*entropy.Error,
 			JobID: it.Assignment.JobID, AssignmentID: it.Assignment.AssignmentID, GPUs: it.Assignment.GPUs,
 			Attempt: it.Assignment.Attempt, BootID: e.bootID, Cgroup: e.slots.dir(), At: time.Now().UTC()})
 		index = append(index, i)
-		e.starting.LoadOrStore(it.Assignment.AssignmentID, entropy.StopDirective{})
-		defer e.starting.Delete(it.Assignment.AssignmentID)
+		e.starting.Add(it.Assignment.AssignmentID)
+		defer e.starting.Remove(it.Assignment.AssignmentID)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -250,8 +251,7 @@ func (e *Engine) begin(it StartItem) {
 	e.running++
 	e.runs.Store(it.Assignment.AssignmentID, r)
 	e.watch.Add(it.Assignment.AssignmentID, it.limits(), r)
-	v, _ := e.starting.Load(it.Assignment.AssignmentID)
-	if stop, _ := v.(entropy.StopDirective); stop.AssignmentID != "" {
+	if stop, ok := e.starting.Stopped(it.Assignment.AssignmentID); ok {
 		e.watch.Obey(stop)
 	}
 	retry.Wake(e.begun)
@@ -321,7 +321,7 @@ func (e *Engine) charge(c *entropy.Completion) {
 // assignments that are neither starting nor running.
 func (e *Engine) Stop(stops []entropy.StopDirective) {
 	for _, s := range stops {
-		e.starting.CompareAndSwap(s.AssignmentID, entropy.StopDirective{}, s)
+		e.starting.Stop(s)
 		e.watch.Obey(s)
 	}
 }

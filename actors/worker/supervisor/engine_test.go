@@ -599,8 +599,11 @@ func TestAStopDuringABlockedStart(t *testing.T) {
 	e, ran := testEngine(t, t.TempDir()), filepath.Join(t.TempDir(), "ran")
 	e.mu.Lock() // as during a write to a stalled disk
 	go e.Start([]StartItem{sh("a", "touch "+ran)})
-	await.Until(t, "the start to block", func() bool { _, ok := e.starting.Load(entropy.AssignmentID("a")); return ok })
-	e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+	await.Until(t, "a stop to reach the blocked start", func() bool {
+		e.Stop([]entropy.StopDirective{{AssignmentID: "a", Reason: entropy.ReasonCancel}})
+		_, ok := e.starting.Stopped("a")
+		return ok
+	})
 	e.mu.Unlock()
 	c := nextExit(t, e, 0).Completion
 	if _, err := os.Stat(ran); err == nil || c.Reason != entropy.ReasonCancel {
