@@ -48,21 +48,27 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	}) {
 		r.advance(now)
 	}
+	o := peers.Observation{Moved: r.active, Preparing: slices.ContainsFunc(r.members, preparing)}
 	var stalls []time.Duration
 	for rank, m := range r.members {
 		switch {
 		case r.ended(rank), m.phase == entropy.PhaseSent: // the member has no process
 		case now.Sub(m.at) > m.due:
-			return peers.Observation{Moved: r.active}
+			return o
 		default:
 			stalls = append(stalls, m.stalled)
 		}
 	}
 	if len(stalls) == 0 {
-		return peers.Observation{Moved: r.active}
+		return o
 	}
 	pause, known := r.rhythm()
-	return peers.Observation{Fresh: true, Moved: r.active, Stalled: max(0, slices.Min(stalls)-2*pause), NoRhythm: !known}
+	o.Fresh, o.Stalled, o.NoRhythm = true, max(0, slices.Min(stalls)-2*pause), !known
+	return o
+}
+
+func preparing(m member) bool {
+	return m.phase == entropy.PhaseInputs || m.phase == entropy.PhaseSetup || m.phase == entropy.PhaseReady
 }
 
 // rhythm returns the longest pause between the job's progress reports, and whether there were enough reports to trust

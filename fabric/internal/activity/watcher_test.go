@@ -93,6 +93,15 @@ func TestProgress(t *testing.T) {
 	}
 }
 
+func TestPreparing(t *testing.T) {
+	for phase, want := range map[entropy.Phase]bool{entropy.PhaseInputs: true, entropy.PhaseSetup: true, entropy.PhaseReady: true, "": false} {
+		l := newLab(0)
+		if l.beat(entropy.Held{Phase: phase}); l.seen.Preparing != want {
+			t.Errorf("phase %q: %+v", phase, l.seen)
+		}
+	}
+}
+
 func TestAllMembersCount(t *testing.T) {
 	l, hung := newLab(2), quietFor(time.Hour, "")
 	l.beat(hung, entropy.Held{})

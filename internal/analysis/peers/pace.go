@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -77,13 +78,18 @@ func (w *work) paceOf(x *sample) *pace {
 }
 
 // findHasty raises an alarm about each worker that finishes the jobs of group k implausibly fast, compared with most
-// other workers. Attempts that still run count with their time so far.
+// other workers. Attempts that still run count with their command's time so far.
 func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) {
-	ages := make(map[entropy.WorkerID]time.Duration)
+	ages, commandAges := make(map[entropy.WorkerID]time.Duration), make(map[entropy.WorkerID]time.Duration)
 	oldest := time.Duration(0)
 	for _, a := range running {
 		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
 		oldest = max(oldest, ages[a.worker])
+		if m.preparing(a) {
+			a.prepared = now
+		} else {
+			commandAges[a.worker] = max(commandAges[a.worker], now.Sub(cmp.Or(a.prepared, a.started)))
+		}
 	}
 	for id, p := range w.paces {
 		if p.hasty || p.runs < leastRuns || !implausible(p.longest(), oldest) || implausible(p.longest(), ages[id]) {
@@ -94,10 +100,16 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			// All its short runs predate the long ones, so the jobs themselves may have become longer.
 			continue
 		}
-		if others, runs := w.othersTake(id, running, ages); runs >= 2 && implausible(p.longest(), others) {
+		if others, runs := w.othersTake(id, running, commandAges); runs >= 2 && implausible(p.longest(), others) {
 			m.markHasty(k, w, id, others, runs, now)
 		}
 	}
+}
+
+// preparing reports whether an attempt's command may not have started yet. A job with a setup counts as preparing
+// unless a heartbeat shows otherwise.
+func (m *Monitor) preparing(a *attempt) bool {
+	return a.seen.Preparing || m.watched && !a.seen.Fresh && a.job.Spec.Setup != nil
 }
 
 // markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were

@@ -13,14 +13,15 @@ import (
 
 // attempt is a running attempt.
 type attempt struct {
-	job     *entropy.Job
-	id      entropy.AssignmentID
-	worker  entropy.WorkerID
-	started time.Time
-	key     Work
-	stuck   *alarm
-	adopted bool // a person has accepted the attempt's long duration as normal
-	seen    Observation
+	job      *entropy.Job
+	id       entropy.AssignmentID
+	worker   entropy.WorkerID
+	started  time.Time
+	key      Work
+	stuck    *alarm
+	adopted  bool // a person has accepted the attempt's long duration as normal
+	seen     Observation
+	prepared time.Time // when its command was last seen not to have started, or zero
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -115,10 +116,11 @@ func (a *attempt) active() time.Time {
 
 // Observation is what heartbeats have shown of a running attempt.
 type Observation struct {
-	Fresh    bool          // none of the attempt's hosts has an overdue heartbeat
-	Moved    time.Time     // when the attempt last made progress, or zero
-	Stalled  time.Duration // how long it was seen without progress, beyond its usual pauses
-	NoRhythm bool          // it has reported progress, but too few times to tell its usual pauses
+	Fresh     bool          // none of the attempt's hosts has an overdue heartbeat
+	Moved     time.Time     // when the attempt last made progress, or zero
+	Stalled   time.Duration // how long it was seen without progress, beyond its usual pauses
+	NoRhythm  bool          // it has reported progress, but too few times to tell its usual pauses
+	Preparing bool          // its command has not started: it is fetching inputs, in its setup, or waiting for a stalled disk
 }
 
 // RequireHeartbeats makes the monitor count an attempt as stalled only for as long as heartbeats confirm it; see

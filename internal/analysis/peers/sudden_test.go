@@ -71,3 +71,35 @@ func TestAResumedWorkerThatIsStillFastRaisesANewAlarm(t *testing.T) {
 	l.emptyBatch("bad", 7)
 	l.wantAlarm(t, "7 jobs may have done nothing")
 }
+
+func TestAPeerThatIsPreparingMakesNoWorkerFast(t *testing.T) {
+	for name, c := range map[string]struct {
+		setup *entropy.Setup
+		seen  Observation
+	}{
+		"reported":                   {nil, Observation{Fresh: true, Preparing: true}},
+		"reported, then silent":      {nil, Observation{Preparing: true}},
+		"a setup before a heartbeat": {new(entropy.Setup), Observation{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab()
+			l.RequireHeartbeats()
+			jobs := []*entropy.Job{l.start("good", "sim"), l.start("good", "sim")}
+			pass := func(d time.Duration, o Observation) {
+				for _, j := range jobs {
+					j.Spec.Setup = c.setup
+					l.Observe(j.ID, j.Lease.AssignmentID, o)
+				}
+				l.now = l.now.Add(d)
+				l.Tick(l.now)
+			}
+			l.batch("bad", 6, 700*time.Millisecond)
+			pass(time.Hour, c.seen)
+			l.wantAlarm(t, noAlarm)
+			pass(time.Second, Observation{Fresh: true})
+			l.wantAlarm(t, noAlarm)
+			pass(39*time.Second, Observation{Fresh: true})
+			l.wantAlarm(t, "at least 40s on other workers")
+		})
+	}
+}
