@@ -48,7 +48,7 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	}) {
 		r.advance(now)
 	}
-	o := peers.Observation{Moved: r.active, Preparing: slices.ContainsFunc(r.members, preparing)}
+	o := peers.Observation{Moved: r.active, OutsideCommand: slices.ContainsFunc(r.members, func(m member) bool { return m.phase != "" })}
 	var stalls []time.Duration
 	for rank, m := range r.members {
 		switch {
@@ -65,10 +65,6 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	pause, known := r.rhythm()
 	o.Fresh, o.Stalled, o.NoRhythm = true, max(0, slices.Min(stalls)-2*pause), !known
 	return o
-}
-
-func preparing(m member) bool {
-	return m.phase == entropy.PhaseInputs || m.phase == entropy.PhaseSetup || m.phase == entropy.PhaseReady
 }
 
 // rhythm returns the longest pause between the job's progress reports, and whether there were enough reports to trust

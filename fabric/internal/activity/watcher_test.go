@@ -93,12 +93,15 @@ func TestProgress(t *testing.T) {
 	}
 }
 
-func TestPreparing(t *testing.T) {
-	for phase, want := range map[entropy.Phase]bool{entropy.PhaseInputs: true, entropy.PhaseSetup: true, entropy.PhaseReady: true, "": false} {
-		l := newLab(0)
-		if l.beat(entropy.Held{Phase: phase}); l.seen.Preparing != want {
-			t.Errorf("phase %q: %+v", phase, l.seen)
+func TestPhasesOutsideTheCommand(t *testing.T) {
+	l := newLab(0)
+	for _, h := range []entropy.Held{{Phase: entropy.PhaseInputs}, {Phase: entropy.PhaseSetup}, {Phase: entropy.PhaseFiles}, {Spooled: true}} {
+		if l.beat(h); !l.seen.OutsideCommand {
+			t.Errorf("after %+v: %+v", h, l.seen)
 		}
+	}
+	if l.beat(entropy.Held{}); l.seen.OutsideCommand {
+		t.Errorf("a running command: %+v", l.seen)
 	}
 }
 

@@ -85,10 +85,10 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 	for _, a := range running {
 		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
 		oldest = max(oldest, ages[a.worker])
-		if m.preparing(a) {
-			a.prepared = now
+		if m.outsideCommand(a) {
+			a.lastOutside = now
 		} else {
-			commandAges[a.worker] = max(commandAges[a.worker], now.Sub(cmp.Or(a.prepared, a.started)))
+			commandAges[a.worker] = max(commandAges[a.worker], now.Sub(cmp.Or(a.lastOutside, a.started)))
 		}
 	}
 	for id, p := range w.paces {
@@ -106,10 +106,10 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 	}
 }
 
-// preparing reports whether an attempt's command may not have started yet. A job with a setup counts as preparing
-// unless a heartbeat shows otherwise.
-func (m *Monitor) preparing(a *attempt) bool {
-	return a.seen.Preparing || m.watched && !a.seen.Fresh && a.job.Spec.Setup != nil
+// outsideCommand reports whether an attempt's command has yet to start or has already ended. A job with a setup is
+// assumed to be in it, unless a recent heartbeat shows otherwise.
+func (m *Monitor) outsideCommand(a *attempt) bool {
+	return a.seen.OutsideCommand || m.watched && !a.seen.Fresh && a.job.Spec.Setup != nil
 }
 
 // markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were

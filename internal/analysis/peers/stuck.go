@@ -13,15 +13,15 @@ import (
 
 // attempt is a running attempt.
 type attempt struct {
-	job      *entropy.Job
-	id       entropy.AssignmentID
-	worker   entropy.WorkerID
-	started  time.Time
-	key      Work
-	stuck    *alarm
-	adopted  bool // a person has accepted the attempt's long duration as normal
-	seen     Observation
-	prepared time.Time // when its command was last seen not to have started, or zero
+	job         *entropy.Job
+	id          entropy.AssignmentID
+	worker      entropy.WorkerID
+	started     time.Time
+	key         Work
+	stuck       *alarm
+	adopted     bool // a person has accepted the attempt's long duration as normal
+	seen        Observation
+	lastOutside time.Time // when it was last seen in a phase before or after its command, or zero
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -116,11 +116,11 @@ func (a *attempt) active() time.Time {
 
 // Observation is what heartbeats have shown of a running attempt.
 type Observation struct {
-	Fresh     bool          // none of the attempt's hosts has an overdue heartbeat
-	Moved     time.Time     // when the attempt last made progress, or zero
-	Stalled   time.Duration // how long it was seen without progress, beyond its usual pauses
-	NoRhythm  bool          // it has reported progress, but too few times to tell its usual pauses
-	Preparing bool          // its command has not started: it is fetching inputs, in its setup, or waiting for a stalled disk
+	Fresh          bool          // none of the attempt's hosts has an overdue heartbeat
+	Moved          time.Time     // when the attempt last made progress, or zero
+	Stalled        time.Duration // how long it was seen without progress, beyond its usual pauses
+	NoRhythm       bool          // it has reported progress, but too few times to tell its usual pauses
+	OutsideCommand bool          // it is in an [entropy.Phase] before or after its command, such as setup or uploading results
 }
 
 // RequireHeartbeats makes the monitor count an attempt as stalled only for as long as heartbeats confirm it; see

@@ -72,13 +72,13 @@ func TestAResumedWorkerThatIsStillFastRaisesANewAlarm(t *testing.T) {
 	l.wantAlarm(t, "7 jobs may have done nothing")
 }
 
-func TestAPeerThatIsPreparingMakesNoWorkerFast(t *testing.T) {
+func TestAPeerOutsideItsCommandMakesNoWorkerFast(t *testing.T) {
 	for name, c := range map[string]struct {
 		setup *entropy.Setup
 		seen  Observation
 	}{
-		"reported":                   {nil, Observation{Fresh: true, Preparing: true}},
-		"reported, then silent":      {nil, Observation{Preparing: true}},
+		"reported":                   {nil, Observation{Fresh: true, OutsideCommand: true}},
+		"reported, then silent":      {nil, Observation{OutsideCommand: true}},
 		"a setup before a heartbeat": {new(entropy.Setup), Observation{}},
 	} {
 		t.Run(name, func(t *testing.T) {
