@@ -72,7 +72,7 @@ func (m *Monitor) paced(s *seat, k Work, w *work, x *sample, j *entropy.Job, now
 	if p.job, p.number = j.ID, j.Number; !p.hasty {
 		return true
 	}
-	others, runs := w.othersTake(x.worker, nil, nil)
+	others, runs := w.othersTake(x.worker, nil)
 	normal := runs > 0 && !implausible(x.took, others)
 	if h := s.haste.find(k); h != nil {
 		normal = normal || runs == 0 && x.took >= h.Others/slowFactor

@@ -13,14 +13,15 @@ import (
 // Monitor collects the outcomes and durations of jobs, and raises alarms about workers and stuck jobs. It is not safe
 // for concurrent use.
 type Monitor struct {
-	workers map[entropy.WorkerID]*entropy.Worker
-	tenants map[string]*tenant
-	running map[entropy.JobID]*attempt
-	works   works
-	streaks []streakCheck // pending checks for implausibly fast workers, oldest first
-	swept   time.Time
-	out     Output
-	watched bool // a job counts as stalled only if heartbeats confirm it; see RequireHeartbeats
+	workers   map[entropy.WorkerID]*entropy.Worker
+	tenants   map[string]*tenant
+	running   map[entropy.JobID]*attempt
+	works     works
+	streaks   []streakCheck // pending checks for implausibly fast workers, oldest first
+	firstRuns []*attempt    // see noteFirstRuns
+	swept     time.Time
+	out       Output
+	watched   bool // a job counts as stalled only if heartbeats confirm it; see RequireHeartbeats
 
 	braked      []*record
 	brakes      *brake.Set // the cached result of Brakes; nil after a change
@@ -215,6 +216,7 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 		w := m.works.add(a.key, x, j.Spec.Labels[entropy.LabelSchedule] != "")
 		m.confirmHaste(a.key, w, &x, now)
 		if s := m.seat(j.TenantName(), t.WorkerID, now); m.paced(s, a.key, w, &x, j, now) && hasPeers(j, t) {
+			m.noteFirstRuns(a.key, w, &x, j, *t.StartedAt)
 			m.noteStreak(a.key, w, x.worker, now)
 			m.timed(s, timing{w, x, j.ID, brake.KeyOf(j).Work}, now)
 		}

@@ -14,6 +14,7 @@ type pace struct {
 	newest   [leastRuns]time.Duration // a ring buffer
 	runs     int
 	shortest time.Duration // the shortest of all runs
+	command  time.Duration // the shortest of all runs, without their overhead
 	ended    int64         // when the newest run ended, in Unix nanoseconds
 	job      entropy.JobID // the job of the newest run
 	number   uint64        // that job's number
@@ -41,6 +42,9 @@ func implausible(short, long time.Duration) bool {
 func (p *pace) add(x *sample) {
 	if p.runs == 0 || x.took < p.shortest {
 		p.shortest = x.took
+	}
+	if d := x.took - x.overhead; p.runs == 0 || d < p.command {
+		p.command = d
 	}
 	if p.runs == 0 || !p.hasty && implausible(x.took, p.newest[(p.runs-1)%len(p.newest)]) {
 		p.streak, p.since = 0, x.start
@@ -78,16 +82,17 @@ func (w *work) paceOf(x *sample) *pace {
 }
 
 // findHasty raises an alarm about each worker that finishes the jobs of group k implausibly fast, compared with most
-// other workers. Attempts that still run count with their command's time so far.
+// other workers. Attempts that still run count from when heartbeats showed their command running.
 func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) {
 	ages, commandAges := make(map[entropy.WorkerID]time.Duration), make(map[entropy.WorkerID]time.Duration)
-	oldest := time.Duration(0)
+	oldest, confirmed := time.Duration(0), 0
 	for _, a := range running {
 		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
 		oldest = max(oldest, ages[a.worker])
-		if m.outsideCommand(a) {
+		if a.seen.OutsideCommand || m.watched && !a.seen.Fresh {
 			a.lastOutside = now
 		} else {
+			confirmed++
 			commandAges[a.worker] = max(commandAges[a.worker], now.Sub(cmp.Or(a.lastOutside, a.started)))
 		}
 	}
@@ -100,16 +105,18 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			// All its short runs predate the long ones, so the jobs themselves may have become longer.
 			continue
 		}
-		if others, runs := w.othersTake(id, running, commandAges); runs >= 2 && implausible(p.longest(), others) {
+		if others, runs := w.othersTake(id, commandAges); runs+confirmed >= 2 && implausible(p.longest(), others) {
 			m.markHasty(k, w, id, others, runs, now)
 		}
 	}
 }
 
-// outsideCommand reports whether an attempt's command has yet to start or has already ended. A job with a setup is
-// assumed to be in it, unless a recent heartbeat shows otherwise.
-func (m *Monitor) outsideCommand(a *attempt) bool {
-	return a.seen.OutsideCommand || m.watched && !a.seen.Fresh && a.job.Spec.Setup != nil
+// noteFirstRuns includes a worker's first runs of a job group in the next call of findHasty. They may have ended before
+// any heartbeat showed them running.
+func (m *Monitor) noteFirstRuns(k Work, w *work, x *sample, j *entropy.Job, started time.Time) {
+	if len(w.paces) > 1 && x.took >= leastReal && w.paces[x.worker].runs <= leastRuns && len(m.firstRuns) < maxWorks {
+		m.firstRuns = append(m.firstRuns, &attempt{job: j, worker: x.worker, started: started, key: k, seen: Observation{OutsideCommand: true}})
+	}
 }
 
 // markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were
@@ -126,12 +133,12 @@ func (m *Monitor) markHasty(k Work, w *work, id entropy.WorkerID, others time.Du
 }
 
 // othersTake returns a lower bound on how long these jobs take on most workers other than the given one. It also
-// returns the number of attempts that the bound is based on.
-func (w *work) othersTake(except entropy.WorkerID, running []*attempt, ages map[entropy.WorkerID]time.Duration) (_ time.Duration, runs int) {
+// returns the number of finished runs that the bound is based on.
+func (w *work) othersTake(except entropy.WorkerID, ages map[entropy.WorkerID]time.Duration) (_ time.Duration, runs int) {
 	var all []time.Duration
 	for id, p := range w.paces {
 		if id != except && !p.hasty {
-			all, runs = append(all, p.shortest), runs+p.runs
+			all, runs = append(all, p.command), runs+p.runs
 		}
 	}
 	for id, age := range ages {
@@ -143,5 +150,5 @@ func (w *work) othersTake(except entropy.WorkerID, running []*attempt, ages map[
 		return 0, 0
 	}
 	slices.Sort(all)
-	return all[(len(all)-1)/2], runs + len(running)
+	return all[(len(all)-1)/2], runs
 }

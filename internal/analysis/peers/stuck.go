@@ -21,7 +21,7 @@ type attempt struct {
 	stuck       *alarm
 	adopted     bool // a person has accepted the attempt's long duration as normal
 	seen        Observation
-	lastOutside time.Time // when it was last seen in a phase before or after its command, or zero
+	lastOutside time.Time // the last time at which its command was not known to be running, or zero
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -57,7 +57,7 @@ type norm struct {
 	longest      time.Duration
 	beyond       []*attempt // attempts that have shown no progress for longer than the longest earlier run took
 	running      []*attempt
-	young        []*attempt // attempts too new to be stuck, used only to detect implausibly fast workers
+	young        []*attempt // attempts that are too new to be stuck or have just ended, used only to detect implausibly fast workers
 	overdue      []*attempt
 	alarmed      int
 	heavier      bool // the array's jobs may just be longer than usual: several run, and none has finished
@@ -152,16 +152,23 @@ func (x *norm) mayRestart(a *attempt) bool {
 // findStuck raises an alarm for each attempt that has passed its limit.
 func (m *Monitor) findStuck(now time.Time) {
 	norms := make(map[batch]*norm)
+	normFor := func(a *attempt) *norm {
+		b := batch{a.key, arrayOf(a.job)}
+		if norms[b] == nil {
+			norms[b] = normOf(m.works.recall(a.key), b.array)
+		}
+		return norms[b]
+	}
+	for _, a := range m.firstRuns {
+		x := normFor(a)
+		x.young = append(x.young, a)
+	}
+	m.firstRuns = nil
 	for _, a := range m.running {
 		if now.Sub(a.started) < leastReal || a.job.Spec.Console != nil {
 			continue
 		}
-		b := batch{a.key, arrayOf(a.job)}
-		x := norms[b]
-		if x == nil {
-			x = normOf(m.works.recall(a.key), b.array)
-			norms[b] = x
-		}
+		x := normFor(a)
 		if now.Sub(a.started) < leastStuck/2 {
 			x.young = append(x.young, a)
 		} else if x.running = append(x.running, a); now.Sub(a.active()) > x.longest {

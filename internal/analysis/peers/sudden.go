@@ -35,7 +35,7 @@ func (m *Monitor) judgeStreaks(now time.Time) {
 		if p := w.paces[id]; p == nil || p.hasty || !w.outpacesAll(id) {
 			continue
 		}
-		if others, runs := w.othersTake(id, nil, nil); runs >= leastRuns && m.markHasty(k, w, id, others, runs, now) {
+		if others, runs := w.othersTake(id, nil); runs >= leastRuns && m.markHasty(k, w, id, others, runs, now) {
 			w.unconfirmed, m.seat(k.Tenant, id, now).haste.find(k).Unconfirmed = id, true
 		}
 	}
@@ -44,7 +44,7 @@ func (m *Monitor) judgeStreaks(now time.Time) {
 func (w *work) outpacesAll(id entropy.WorkerID) bool {
 	longest := w.paces[id].longest()
 	for other, p := range w.paces {
-		if other != id && !p.hasty && !implausible(longest, p.shortest) {
+		if other != id && !p.hasty && !implausible(longest, p.command) {
 			return false
 		}
 	}

@@ -73,33 +73,52 @@ func TestAResumedWorkerThatIsStillFastRaisesANewAlarm(t *testing.T) {
 }
 
 func TestAPeerOutsideItsCommandMakesNoWorkerFast(t *testing.T) {
-	for name, c := range map[string]struct {
-		setup *entropy.Setup
-		seen  Observation
-	}{
-		"reported":                   {nil, Observation{Fresh: true, OutsideCommand: true}},
-		"reported, then silent":      {nil, Observation{OutsideCommand: true}},
-		"a setup before a heartbeat": {new(entropy.Setup), Observation{}},
-	} {
+	for name, seen := range map[string]Observation{"in its setup": {Fresh: true, OutsideCommand: true}, "no heartbeat": {}} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab()
 			l.RequireHeartbeats()
 			jobs := []*entropy.Job{l.start("good", "sim"), l.start("good", "sim")}
 			pass := func(d time.Duration, o Observation) {
 				for _, j := range jobs {
-					j.Spec.Setup = c.setup
 					l.Observe(j.ID, j.Lease.AssignmentID, o)
 				}
 				l.now = l.now.Add(d)
 				l.Tick(l.now)
 			}
 			l.batch("bad", 6, 700*time.Millisecond)
-			pass(time.Hour, c.seen)
+			pass(time.Hour, seen)
 			l.wantAlarm(t, noAlarm)
 			pass(time.Second, Observation{Fresh: true})
 			l.wantAlarm(t, noAlarm)
 			pass(39*time.Second, Observation{Fresh: true})
 			l.wantAlarm(t, "at least 40s on other workers")
+		})
+	}
+}
+
+func TestRunsThatEndBeforeAHeartbeatCountWithTheirCommandTime(t *testing.T) {
+	const s = entropy.Duration(time.Second)
+	for name, c := range map[string]struct {
+		usage entropy.Usage
+		want  string
+	}{
+		"command": {entropy.Usage{Wall: 4 * s, Setup: s}, "at least 3s on other workers"},
+		"setup":   {entropy.Usage{Wall: 4 * s, Setup: 4*s - s/10}, noAlarm},
+		"inputs":  {entropy.Usage{Wall: s / 10}, noAlarm},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab()
+			l.RequireHeartbeats()
+			jobs := []*entropy.Job{l.start("good", "sim"), l.start("good", "sim")}
+			l.batch("bad", 6, 40*time.Millisecond)
+			l.now = epoch.Add(4 * time.Second)
+			for _, j := range jobs {
+				j = done(j, l.now)
+				j.Attempts[0].Usage = &c.usage
+				l.Job(j, l.now)
+			}
+			l.Tick(l.now)
+			l.wantAlarm(t, c.want)
 		})
 	}
 }

@@ -59,10 +59,11 @@ func arrayOf(j *entropy.Job) entropy.JobID {
 
 // sample is a successful run.
 type sample struct {
-	start  int64 // Unix nanoseconds
-	took   time.Duration
-	worker entropy.WorkerID
-	array  entropy.JobID
+	start    int64 // Unix nanoseconds
+	took     time.Duration
+	overhead time.Duration // the part of took spent outside the command, such as on fetching inputs and uploading results
+	worker   entropy.WorkerID
+	array    entropy.JobID
 }
 
 func (x *sample) end() int64 { return x.start + int64(x.took) }
@@ -77,7 +78,11 @@ func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {
 	if t.Usage != nil { // exclude setup time, which only the first run on each worker needs
 		start = start.Add(t.Usage.Setup.D())
 	}
-	return sample{start.UnixNano(), max(t.EndedAt.Sub(start), time.Millisecond), t.WorkerID, arrayOf(j)}, true
+	x := sample{start: start.UnixNano(), took: max(t.EndedAt.Sub(start), time.Millisecond), worker: t.WorkerID, array: arrayOf(j)}
+	if u := t.Usage; u != nil && u.Wall > u.Setup {
+		x.overhead = max(0, x.took-(u.Wall-u.Setup).D())
+	}
+	return x, true
 }
 
 // MaxRuns is how many runs of each [Work] are remembered.
