@@ -18,7 +18,7 @@ type Monitor struct {
 	running   map[entropy.JobID]*attempt
 	works     works
 	streaks   []streakCheck // pending checks for implausibly fast workers, oldest first
-	firstRuns []*attempt    // see noteFirstRuns
+	justEnded []*attempt    // see noteEnded
 	swept     time.Time
 	out       Output
 	watched   bool // a job counts as stalled only if heartbeats confirm it; see RequireHeartbeats
@@ -212,11 +212,12 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 	if t == nil {
 		return
 	}
-	if x, ok := sampleOf(j, t); ok {
+	x, isSample := sampleOf(j, t)
+	m.noteEnded(a.key, j, t, isSample)
+	if isSample {
 		w := m.works.add(a.key, x, j.Spec.Labels[entropy.LabelSchedule] != "")
 		m.confirmHaste(a.key, w, &x, now)
 		if s := m.seat(j.TenantName(), t.WorkerID, now); m.paced(s, a.key, w, &x, j, now) && hasPeers(j, t) {
-			m.noteFirstRuns(a.key, w, &x, j, *t.StartedAt)
 			m.noteStreak(a.key, w, x.worker, now)
 			m.timed(s, timing{w, x, j.ID, brake.KeyOf(j).Work}, now)
 		}

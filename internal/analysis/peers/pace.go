@@ -89,11 +89,9 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 	for _, a := range running {
 		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
 		oldest = max(oldest, ages[a.worker])
-		if a.seen.OutsideCommand || m.watched && !a.seen.Fresh {
-			a.lastOutside = now
-		} else {
+		if age := m.confirmedAge(a, now); age > 0 {
 			confirmed++
-			commandAges[a.worker] = max(commandAges[a.worker], now.Sub(cmp.Or(a.lastOutside, a.started)))
+			commandAges[a.worker] = max(commandAges[a.worker], age)
 		}
 	}
 	for id, p := range w.paces {
@@ -106,17 +104,32 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			continue
 		}
 		if others, runs := w.othersTake(id, commandAges); runs+confirmed >= 2 && implausible(p.longest(), others) {
-			m.markHasty(k, w, id, others, runs, now)
+			m.markHasty(k, w, id, others, runs+confirmed, now)
 		}
 	}
 }
 
-// noteFirstRuns includes a worker's first runs of a job group in the next call of findHasty. They may have ended before
-// any heartbeat showed them running.
-func (m *Monitor) noteFirstRuns(k Work, w *work, x *sample, j *entropy.Job, started time.Time) {
-	if len(w.paces) > 1 && x.took >= leastReal && w.paces[x.worker].runs <= leastRuns && len(m.firstRuns) < maxWorks {
-		m.firstRuns = append(m.firstRuns, &attempt{job: j, worker: x.worker, started: started, key: k, seen: Observation{OutsideCommand: true}})
+// noteEnded includes an attempt in the next call of findHasty, because it may have ended before any heartbeat showed it
+// running. An attempt that is a sample counts through its worker's pace.
+func (m *Monitor) noteEnded(k Work, j *entropy.Job, t *entropy.Attempt, isSample bool) {
+	ran := commandTime(t)
+	if ran < leastReal || t.StartedAt == nil || j.Spec.Console != nil || len(m.justEnded) >= maxWorks {
+		return
 	}
+	a := &attempt{job: j, worker: t.WorkerID, started: *t.StartedAt, key: k, seen: Observation{OutsideCommand: true}}
+	if !isSample {
+		a.ran = ran
+	}
+	m.justEnded = append(m.justEnded, a)
+}
+
+// confirmedAge returns how long an attempt's command is known to have run, or 0. Call it on every tick.
+func (m *Monitor) confirmedAge(a *attempt, now time.Time) time.Duration {
+	if a.seen.OutsideCommand || m.watched && !a.seen.Fresh {
+		a.lastOutside = now
+		return a.ran
+	}
+	return now.Sub(cmp.Or(a.lastOutside, a.started))
 }
 
 // markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were

@@ -21,7 +21,8 @@ type attempt struct {
 	stuck       *alarm
 	adopted     bool // a person has accepted the attempt's long duration as normal
 	seen        Observation
-	lastOutside time.Time // the last time at which its command was not known to be running, or zero
+	lastOutside time.Time     // the last time at which its command was not known to be running, or zero
+	ran         time.Duration // its command's time, if it has ended and is no sample
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -159,11 +160,11 @@ func (m *Monitor) findStuck(now time.Time) {
 		}
 		return norms[b]
 	}
-	for _, a := range m.firstRuns {
+	for _, a := range m.justEnded {
 		x := normFor(a)
 		x.young = append(x.young, a)
 	}
-	m.firstRuns = nil
+	m.justEnded = nil
 	for _, a := range m.running {
 		if now.Sub(a.started) < leastReal || a.job.Spec.Console != nil {
 			continue

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -106,19 +107,26 @@ func TestRunsThatEndBeforeAHeartbeatCountWithTheirCommandTime(t *testing.T) {
 		"setup":   {entropy.Usage{Wall: 4 * s, Setup: 4*s - s/10}, noAlarm},
 		"inputs":  {entropy.Usage{Wall: s / 10}, noAlarm},
 	} {
-		t.Run(name, func(t *testing.T) {
-			l := newLab()
-			l.RequireHeartbeats()
-			jobs := []*entropy.Job{l.start("good", "sim"), l.start("good", "sim")}
-			l.batch("bad", 6, 40*time.Millisecond)
-			l.now = epoch.Add(4 * time.Second)
-			for _, j := range jobs {
-				j = done(j, l.now)
-				j.Attempts[0].Usage = &c.usage
-				l.Job(j, l.now)
-			}
-			l.Tick(l.now)
-			l.wantAlarm(t, c.want)
-		})
+		for _, end := range []entropy.AttemptEnd{entropy.EndSucceeded, entropy.EndFailed, entropy.EndCanceled} {
+			t.Run(name+" "+string(end), func(t *testing.T) {
+				l := newLab()
+				l.RequireHeartbeats()
+				jobs := []*entropy.Job{l.start("good", "sim"), l.start("good", "sim")}
+				l.batch("bad", 6, 40*time.Millisecond)
+				l.now = epoch.Add(4 * time.Second)
+				for _, j := range jobs {
+					j = done(j, l.now)
+					j.Attempts[0].Usage, j.Attempts[0].End = &c.usage, end
+					l.Job(j, l.now)
+				}
+				l.Tick(l.now)
+				l.wantAlarm(t, c.want)
+				l.eachAlarm(func(a *alarm) {
+					if want := 1.0 / 21; math.Abs(a.p-want) > 1e-9 { // the two longest of seven runs are the peer's
+						t.Errorf("p = %v, want %v", a.p, want)
+					}
+				})
+			})
+		}
 	}
 }

@@ -79,10 +79,19 @@ func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {
 		start = start.Add(t.Usage.Setup.D())
 	}
 	x := sample{start: start.UnixNano(), took: max(t.EndedAt.Sub(start), time.Millisecond), worker: t.WorkerID, array: arrayOf(j)}
-	if u := t.Usage; u != nil && u.Wall > u.Setup {
-		x.overhead = max(0, x.took-(u.Wall-u.Setup).D())
+	if ran := commandTime(t); ran > 0 {
+		x.overhead = max(0, x.took-ran)
 	}
 	return x, true
+}
+
+// commandTime returns the run time that an attempt's worker reported, without the setup, or 0 if it reported none.
+// It excludes transfers, but includes preparing the work directory.
+func commandTime(t *entropy.Attempt) time.Duration {
+	if t.Usage == nil {
+		return 0
+	}
+	return (t.Usage.Wall - t.Usage.Setup).D()
 }
 
 // MaxRuns is how many runs of each [Work] are remembered.
