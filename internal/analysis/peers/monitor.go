@@ -213,7 +213,7 @@ func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
 		return
 	}
 	x, isSample := sampleOf(j, t)
-	m.noteEnded(a.key, j, t, isSample)
+	m.noteEnded(a.key, j, t, isSample, now)
 	if isSample {
 		w := m.works.add(a.key, x, j.Spec.Labels[entropy.LabelSchedule] != "")
 		m.confirmHaste(a.key, w, &x, now)

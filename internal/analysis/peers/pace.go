@@ -33,6 +33,8 @@ const (
 	// unknownPace multiplies the time after which a job counts as stuck, if its worker has never finished a similar
 	// job. The worker may simply be slower than the others.
 	unknownPace = 10
+	// keepEnded is how long an unsuccessful attempt remains evidence, so that heartbeats can confirm a second attempt.
+	keepEnded = time.Minute
 )
 
 func implausible(short, long time.Duration) bool {
@@ -87,8 +89,11 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 	ages, commandAges := make(map[entropy.WorkerID]time.Duration), make(map[entropy.WorkerID]time.Duration)
 	oldest, confirmed := time.Duration(0), 0
 	for _, a := range running {
-		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
-		oldest = max(oldest, ages[a.worker])
+		if a.ran == 0 {
+			ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
+		}
+		// Count from the assignment, because a broken worker can empty the queue while its peers fetch their inputs.
+		oldest = max(oldest, now.Sub(cmp.Or(attemptOf(a.job, a.id).AssignedAt, a.started)))
 		if age := m.confirmedAge(a, now); age > 0 {
 			confirmed++
 			commandAges[a.worker] = max(commandAges[a.worker], age)
@@ -111,14 +116,14 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 
 // noteEnded includes an attempt in the next call of findHasty, because it may have ended before any heartbeat showed it
 // running. An attempt that is a sample counts through its worker's pace.
-func (m *Monitor) noteEnded(k Work, j *entropy.Job, t *entropy.Attempt, isSample bool) {
+func (m *Monitor) noteEnded(k Work, j *entropy.Job, t *entropy.Attempt, isSample bool, now time.Time) {
 	ran := commandTime(t)
 	if ran < leastReal || t.StartedAt == nil || j.Spec.Console != nil || len(m.justEnded) >= maxWorks {
 		return
 	}
-	a := &attempt{job: j, worker: t.WorkerID, started: *t.StartedAt, key: k, seen: Observation{OutsideCommand: true}}
+	a := &attempt{job: j, id: t.AssignmentID, worker: t.WorkerID, started: *t.StartedAt, key: k, seen: Observation{OutsideCommand: true}}
 	if !isSample {
-		a.ran = ran
+		a.ran, a.keepUntil = ran, now.Add(keepEnded)
 	}
 	m.justEnded = append(m.justEnded, a)
 }

@@ -23,6 +23,7 @@ type attempt struct {
 	seen        Observation
 	lastOutside time.Time     // the last time at which its command was not known to be running, or zero
 	ran         time.Duration // its command's time, if it has ended and is no sample
+	keepUntil   time.Time     // when such an attempt stops being evidence
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -164,7 +165,7 @@ func (m *Monitor) findStuck(now time.Time) {
 		x := normFor(a)
 		x.young = append(x.young, a)
 	}
-	m.justEnded = nil
+	m.justEnded = slices.DeleteFunc(m.justEnded, func(a *attempt) bool { return now.After(a.keepUntil) })
 	for _, a := range m.running {
 		if now.Sub(a.started) < leastReal || a.job.Spec.Console != nil {
 			continue

@@ -130,3 +130,32 @@ func TestRunsThatEndBeforeAHeartbeatCountWithTheirCommandTime(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedAttemptAndARunningOneShowAFastWorker(t *testing.T) {
+	l := newLab()
+	l.RequireHeartbeats()
+	failing, long := l.start("good", "sim"), l.start("good", "sim")
+	l.batch("bad", 6, 40*time.Millisecond)
+	l.now = epoch.Add(3 * time.Second)
+	j := done(failing, l.now)
+	j.Attempts[0].End, j.Attempts[0].Usage = entropy.EndFailed, &entropy.Usage{Wall: entropy.Duration(3 * time.Second)}
+	l.Job(j, l.now)
+	l.Tick(l.now)
+	l.wantAlarm(t, noAlarm)
+	l.Observe(long.ID, long.Lease.AssignmentID, Observation{Fresh: true})
+	l.Tick(l.now.Add(5 * time.Second))
+	l.wantAlarm(t, "6 jobs may have done nothing")
+}
+
+func TestAFastWorkerThatEmptiesTheQueueBeforeItsPeerStarts(t *testing.T) {
+	for assigned, want := range map[time.Duration]string{0: "6 jobs may have done nothing", time.Second: noAlarm} {
+		l := newLab()
+		l.batch("bad", 6, 40*time.Millisecond)
+		l.now = epoch.Add(3 * time.Second)
+		for range 2 {
+			l.start("good", "sim").Attempts[0].AssignedAt = epoch.Add(assigned)
+		}
+		l.Tick(l.now.Add(5 * time.Second))
+		l.wantAlarm(t, want)
+	}
+}

@@ -61,7 +61,7 @@ func arrayOf(j *entropy.Job) entropy.JobID {
 type sample struct {
 	start    int64 // Unix nanoseconds
 	took     time.Duration
-	overhead time.Duration // the part of took spent outside the command, such as on fetching inputs and uploading results
+	overhead time.Duration // the part of took spent outside the command, such as on uploading results
 	worker   entropy.WorkerID
 	array    entropy.JobID
 }
