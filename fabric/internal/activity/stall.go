@@ -48,7 +48,7 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	}) {
 		r.advance(now)
 	}
-	o := peers.Observation{Moved: r.active, OutsideCommand: slices.ContainsFunc(r.members, func(m member) bool { return m.phase != "" })}
+	o := peers.Observation{Moved: r.active, OutsideCommand: !r.commandRuns()}
 	var stalls []time.Duration
 	for rank, m := range r.members {
 		switch {
@@ -65,6 +65,16 @@ func (r *run) observe(l limits, now time.Time) peers.Observation {
 	pause, known := r.rhythm()
 	o.Fresh, o.Stalled, o.NoRhythm = true, max(0, slices.Min(stalls)-2*pause), !known
 	return o
+}
+
+// commandRuns reports whether the latest heartbeat of any of the job's hosts showed its command running.
+func (r *run) commandRuns() bool {
+	for rank, m := range r.members {
+		if !r.ended(rank) && !m.at.IsZero() && m.phase == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // rhythm returns the longest pause between the job's progress reports, and whether there were enough reports to trust

@@ -103,6 +103,10 @@ func TestPhasesOutsideTheCommand(t *testing.T) {
 	if l.beat(entropy.Held{}); l.seen.OutsideCommand {
 		t.Errorf("a running command: %+v", l.seen)
 	}
+	l = newLab(2)
+	if l.beat(entropy.Held{}, entropy.Held{Spooled: true}); l.seen.OutsideCommand {
+		t.Errorf("one of two members still runs: %+v", l.seen)
+	}
 }
 
 func TestAllMembersCount(t *testing.T) {

@@ -33,8 +33,6 @@ const (
 	// unknownPace multiplies the time after which a job counts as stuck, if its worker has never finished a similar
 	// job. The worker may simply be slower than the others.
 	unknownPace = 10
-	// keepEnded is how long an unsuccessful attempt remains evidence, so that heartbeats can confirm a second attempt.
-	keepEnded = time.Minute
 )
 
 func implausible(short, long time.Duration) bool {
@@ -86,19 +84,14 @@ func (w *work) paceOf(x *sample) *pace {
 // findHasty raises an alarm about each worker that finishes the jobs of group k implausibly fast, compared with most
 // other workers. Attempts that still run count from when heartbeats showed their command running.
 func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) {
-	ages, commandAges := make(map[entropy.WorkerID]time.Duration), make(map[entropy.WorkerID]time.Duration)
-	oldest, confirmed := time.Duration(0), 0
+	ages := make(map[entropy.WorkerID]time.Duration)
+	oldest := time.Duration(0)
 	for _, a := range running {
-		if a.ran == 0 {
-			ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
-		}
+		ages[a.worker] = max(ages[a.worker], now.Sub(a.started))
 		// Count from the assignment, because a broken worker can empty the queue while its peers fetch their inputs.
 		oldest = max(oldest, now.Sub(cmp.Or(attemptOf(a.job, a.id).AssignedAt, a.started)))
-		if age := m.confirmedAge(a, now); age > 0 {
-			confirmed++
-			commandAges[a.worker] = max(commandAges[a.worker], age)
-		}
 	}
+	partial := append(m.confirmedRuns(running, now), w.partial...)
 	for id, p := range w.paces {
 		if p.hasty || p.runs < leastRuns || !implausible(p.longest(), oldest) || implausible(p.longest(), ages[id]) {
 			continue
@@ -108,33 +101,11 @@ func (m *Monitor) findHasty(k Work, w *work, running []*attempt, now time.Time) 
 			// All its short runs predate the long ones, so the jobs themselves may have become longer.
 			continue
 		}
-		if others, runs := w.othersTake(id, commandAges); runs+confirmed >= 2 && implausible(p.longest(), others) {
+		bounds, confirmed := lowerBounds(partial, id, p.since)
+		if others, runs := w.othersTake(id, bounds); runs+confirmed >= 2 && implausible(p.longest(), others) {
 			m.markHasty(k, w, id, others, runs+confirmed, now)
 		}
 	}
-}
-
-// noteEnded includes an attempt in the next call of findHasty, because it may have ended before any heartbeat showed it
-// running. An attempt that is a sample counts through its worker's pace.
-func (m *Monitor) noteEnded(k Work, j *entropy.Job, t *entropy.Attempt, isSample bool, now time.Time) {
-	ran := commandTime(t)
-	if ran < leastReal || t.StartedAt == nil || j.Spec.Console != nil || len(m.justEnded) >= maxWorks {
-		return
-	}
-	a := &attempt{job: j, id: t.AssignmentID, worker: t.WorkerID, started: *t.StartedAt, key: k, seen: Observation{OutsideCommand: true}}
-	if !isSample {
-		a.ran, a.keepUntil = ran, now.Add(keepEnded)
-	}
-	m.justEnded = append(m.justEnded, a)
-}
-
-// confirmedAge returns how long an attempt's command is known to have run, or 0. Call it on every tick.
-func (m *Monitor) confirmedAge(a *attempt, now time.Time) time.Duration {
-	if a.seen.OutsideCommand || m.watched && !a.seen.Fresh {
-		a.lastOutside = now
-		return a.ran
-	}
-	return now.Sub(cmp.Or(a.lastOutside, a.started))
 }
 
 // markHasty discards a worker's short runs of the job group k and raises the alarm. It reports false if they were

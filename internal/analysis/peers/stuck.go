@@ -21,9 +21,7 @@ type attempt struct {
 	stuck       *alarm
 	adopted     bool // a person has accepted the attempt's long duration as normal
 	seen        Observation
-	lastOutside time.Time     // the last time at which its command was not known to be running, or zero
-	ran         time.Duration // its command's time, if it has ended and is no sample
-	keepUntil   time.Time     // when such an attempt stops being evidence
+	lastOutside time.Time // the last time at which its command was not known to be running, or zero
 
 	record    *record // nil if the attempt cannot be compared with other workers
 	evidence  *outcome
@@ -122,7 +120,7 @@ type Observation struct {
 	Moved          time.Time     // when the attempt last made progress, or zero
 	Stalled        time.Duration // how long it was seen without progress, beyond its usual pauses
 	NoRhythm       bool          // it has reported progress, but too few times to tell its usual pauses
-	OutsideCommand bool          // it is in an [entropy.Phase] before or after its command, such as setup or uploading results
+	OutsideCommand bool          // no host reports its command running, for example during setup or the upload of results
 }
 
 // RequireHeartbeats makes the monitor count an attempt as stalled only for as long as heartbeats confirm it; see
@@ -165,7 +163,7 @@ func (m *Monitor) findStuck(now time.Time) {
 		x := normFor(a)
 		x.young = append(x.young, a)
 	}
-	m.justEnded = slices.DeleteFunc(m.justEnded, func(a *attempt) bool { return now.After(a.keepUntil) })
+	m.justEnded = nil
 	for _, a := range m.running {
 		if now.Sub(a.started) < leastReal || a.job.Spec.Console != nil {
 			continue

@@ -159,3 +159,19 @@ func TestAFastWorkerThatEmptiesTheQueueBeforeItsPeerStarts(t *testing.T) {
 		l.wantAlarm(t, want)
 	}
 }
+
+func TestFailuresBeforeARetryMakeNoWorkerFast(t *testing.T) {
+	l := newLab()
+	l.RequireHeartbeats()
+	for range 2 {
+		j := l.start("good", "sim")
+		l.now = l.now.Add(4 * time.Second)
+		j = done(j, l.now)
+		j.Attempts[0].End, j.Attempts[0].Usage = entropy.EndFailed, &entropy.Usage{Wall: entropy.Duration(4 * time.Second)}
+		l.Job(j, l.now)
+	}
+	l.now = l.now.Add(time.Second)
+	l.start("good", "sim")
+	l.emptyBatch("bad", 6)
+	l.wantAlarm(t, noAlarm)
+}

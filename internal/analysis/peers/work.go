@@ -99,7 +99,8 @@ const MaxRuns = 100
 
 // work holds the newest runs of one [Work].
 type work struct {
-	samples  []sample // oldest first
+	samples  []sample     // oldest first
+	partial  []partialRun // oldest first
 	paces    map[entropy.WorkerID]*pace
 	quartile time.Duration
 	stale    int  // samples added since the quartile was computed
