@@ -82,11 +82,12 @@ func TestExternalCluster(t *testing.T) {
 	testenv.Integration(t) // this test is slow
 	t.Parallel()
 	servers, urls := startCluster(t, 3)
-	b := start(t, Config{URL: urls, User: "control", Password: "secret", MaxStore: 256 << 20})
+	// A request can time out while the new streams elect their leaders, so retry as the control plane does.
+	b := start(t, Config{URL: urls, User: "control", Password: "secret", MaxStore: 256 << 20, Patient: true})
+	eventually(t, "the streams and the consumer exist", func() bool { return b.Health(t.Context()) == nil && b.EnsureCommand(t.Context(), "restart") == nil })
 	if b.replicas.Load() != 3 || b.level.Load() < levelBatch {
 		t.Fatalf("replicas %d, level %d", b.replicas.Load(), b.level.Load())
 	}
-	must(t, b.EnsureCommand(t.Context(), "restart"))
 	n := testenv.Count[uint64](800, 1500)
 	var mu sync.Mutex
 	got := map[string]bool{}
