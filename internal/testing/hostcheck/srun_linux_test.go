@@ -1,6 +1,7 @@
 package hostcheck
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -19,12 +20,14 @@ func TestTasksOnAnotherHost(t *testing.T) {
 	one.Worker("n1", "--limits off --run-as worker")
 	two.Worker("n2", "--limits off --run-as worker")
 	one.Sh("mkdir lab")
+	// Open MPI prints this harmless warning if its child calls exec before the parent calls setpgid.
+	warning := regexp.MustCompile(`.*Warning: setpgid.* failed in parent.*\n`)
 	run := func(script string) string {
 		out, err := one.Try("cd lab; unset TMPDIR; entropy sbatch --ship -Q -W -w n1,n2 -o out <<'END'\n#!/bin/bash\n%s\nEND", script)
 		if err != nil {
 			t.Errorf("%s: %v: %s", script, err, out)
 		}
-		return strings.TrimSpace(bed.Read("lab/out"))
+		return strings.TrimSpace(warning.ReplaceAllString(bed.Read("lab/out"), ""))
 	}
 	for _, launcher := range []string{"srun", "mpiexec.mpich", "mpiexec.openmpi"} {
 		got := run(`export A='a b' GLOO_SOCKET_IFNAME=ib0 ENTROPY_MINE=1 TMPDIR=$TMPDIR/sub; mkdir $TMPDIR; umask 027; ulimit -Ss 4320
