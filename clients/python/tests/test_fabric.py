@@ -41,7 +41,7 @@ class TestJobs(Case):
         self.here.joinpath("data", "a").write_text("ab")
         job = client.submit(["python3", "train.py", 7], inputs=["train.py", "data"], artifacts=["*.txt"], name="trénink", env={"N": 1}, mem="64MiB")
         self.assertEqual(job.result(timeout=PATIENCE), "fold 7\n")
-        self.assertEqual((job.state, job.exit_code, job.name, job.worker, job.attempt, job.reason), ("succeeded", 0, "trénink", "lab-1", 1, ""))
+        self.assertEqual((job.state, job.exit_code, job.name, job.worker, job.attempt, job.reason), ("succeeded", 0, "trénink", "lab-1", 1, ""), job.info["attempts"])
         self.assertLessEqual(job.created_at, job.started_at)
         self.assertEqual(job.finished_at.tzinfo, timezone.utc)
         self.assertEqual([(f.name, f.size) for f in job.files()], [("výsledek 1.txt", 4)])
