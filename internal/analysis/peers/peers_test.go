@@ -166,3 +166,17 @@ func TestAttemptsThatStartAndEndInOneChangeCount(t *testing.T) {
 		t.Error("a job that hangs is not stuck")
 	}
 }
+
+func TestRunsThatWereReportedOutOfOrderAreLearnedOnce(t *testing.T) {
+	m, spec := New(), entropy.JobSpec{Name: "nightly"}
+	var jobs []*entropy.Job
+	for i := range LeastRunsExpected {
+		j := done(running(fmt.Sprint(i), spec, epoch), epoch.Add(time.Duration(60-i)*time.Second))
+		m.Ran(j, j.Attempts[0].AssignmentID, epoch.Add(time.Minute))
+		jobs = append(jobs, j)
+	}
+	m.Learn(keyOf(jobs[0]), jobs)
+	if x := expected(m, running("j", spec, epoch), epoch); x == nil || x.Runs != len(jobs) {
+		t.Errorf("%+v, want %d runs", x, len(jobs))
+	}
+}

@@ -240,7 +240,7 @@ func (m *Monitor) Learn(k Work, jobs []*entropy.Job) {
 	var earlier []sample
 	for _, j := range jobs {
 		if t := j.LastAttempt(); t != nil {
-			if x, ok := sampleOf(j, t); ok && (len(w.samples) == 0 || x.end() < w.samples[0].end()) {
+			if x, ok := sampleOf(j, t); ok && !slices.ContainsFunc(w.samples, func(known sample) bool { return known.end() <= x.end() }) {
 				earlier = append(earlier, x)
 			}
 		}
