@@ -19,9 +19,14 @@ import (
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
 // doomedSquare replaces square.sh. The first task records the name of its worker, and waits to be killed with that worker.
+// Under submitit, it also leaves the temporary file of a task that is killed while it saves its result.
 const doomedSquare = `#!/bin/sh
 : "${SLURMD_NODENAME:?the task does not run in a job}"
-ln -s "$SLURMD_NODENAME" victim 2> /dev/null && exec tail -f /dev/null
+if mkdir first 2> /dev/null; then
+	[ -z "$SUBMITIT_FOLDER" ] || python -c 'import submitit; open(f"{submitit.JobEnvironment().paths.result_pickle}.save_tmp", "x")' || exit
+	ln -s "$SLURMD_NODENAME" victim
+	exec tail -f /dev/null
+fi
 echo $(($1 * $1))
 `
 
@@ -107,6 +112,13 @@ const freeze = `
 freeze() { for pid; do kill -STOP $pid; freeze $(pgrep -P $pid); done; }
 freeze $(head -qn 1 agent.lock supervisor.lock)`
 
+// progress prints the state of a tool and its jobs. The first three lines are a summary, because CI may show no more.
+const progress = `
+sacct -X -D -n -P -o JobID,State,ExitCode,NodeList | xargs
+grep Error ~/stderr | tail -n 2
+cat ~/stdout ~/stderr
+entropy jobs`
+
 // runAndKill runs a tool, kills the worker of its first task with all its jobs, and returns the tool's output.
 func (l *lab) runAndKill(command string) string {
 	l.t.Helper()
@@ -115,7 +127,7 @@ func (l *lab) runAndKill(command string) string {
 		_, err := os.Stat(l.Dir + "/exit")
 		return err == nil
 	}
-	report := func() string { return command + "; so far:\n" + l.run("cat ~/stdout ~/stderr; entropy jobs") }
+	report := func() string { return command + "; so far:\n" + l.run(progress) }
 	var victim string
 	await.UntilWithin(l.t, 5*time.Minute, report, func() bool {
 		victim, _ = os.Readlink(l.Dir + "/copy/victim") // the link may not exist yet

@@ -28,4 +28,6 @@ class Total(submitit.helpers.Checkpointable):  # type: ignore[misc]
 warn_after = int(sys.argv[1]) if len(sys.argv) > 1 else 10
 executor = submitit.AutoExecutor(folder="logs", slurm_max_num_timeout=10)
 executor.update_parameters(timeout_min=LIMIT_MINUTES, slurm_signal_delay_s=LIMIT_MINUTES * 60 - warn_after)
+# A run that is killed while it saves leaves a temporary file, which would make submitit fail in the next run.
+executor.update_parameters(slurm_setup=["rm -f logs/${SLURM_JOB_ID}_*.save_tmp"])
 print(executor.submit(Total()).result())
