@@ -18,14 +18,16 @@ import (
 // TestMain leaves nothing behind, however the tests end.
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
-// doomedSquare replaces square.sh. The first task records the name of its worker, and waits to be killed with that worker.
-// Under submitit, it also leaves the temporary file of a task that is killed while it saves its result.
+// doomedSquare replaces square.sh. The first task records the name of its worker, and all tasks on that worker wait to
+// be killed with it. Under submitit, they leave the temporary file of a task that is killed while it saves its result.
 const doomedSquare = `#!/bin/sh
 : "${SLURMD_NODENAME:?the task does not run in a job}"
-if mkdir first 2> /dev/null; then
-	[ -z "$SUBMITIT_FOLDER" ] || python -c 'import submitit; open(f"{submitit.JobEnvironment().paths.result_pickle}.save_tmp", "x")' || exit
-	ln -s "$SLURMD_NODENAME" victim
-	exec tail -f /dev/null
+unsaved=$SUBMITIT_FOLDER/${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}_0_result.pkl.save_tmp
+if [ "$(readlink victim || echo "$SLURMD_NODENAME")" = "$SLURMD_NODENAME" ]; then
+	[ -z "$SUBMITIT_FOLDER" ] || : > "$unsaved"
+	ln -s "$SLURMD_NODENAME" victim 2> /dev/null
+	[ "$(readlink victim)" = "$SLURMD_NODENAME" ] && exec tail -f /dev/null
+	[ -z "$SUBMITIT_FOLDER" ] || rm "$unsaved" # another worker was first
 fi
 echo $(($1 * $1))
 `
@@ -115,7 +117,7 @@ freeze $(head -qn 1 agent.lock supervisor.lock)`
 // progress prints the state of a tool and its jobs. The first three lines are a summary, because CI may show no more.
 const progress = `
 sacct -X -D -n -P -o JobID,State,ExitCode,NodeList | xargs
-grep Error ~/stderr | tail -n 2
+grep -i error ~/stderr | tail -n 2
 cat ~/stdout ~/stderr
 entropy jobs`
 

@@ -12,6 +12,7 @@ def square(n: int) -> int:
 executor = submitit.AutoExecutor(folder="logs")
 executor.update_parameters(timeout_min=60, mem_gb=1)
 # A run that is killed while it saves leaves a temporary file, which would make submitit fail in the next run.
-executor.update_parameters(slurm_setup=["rm -f logs/${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}_${SLURM_ARRAY_TASK_ID:+${SLURM_ARRAY_TASK_ID}_}*.save_tmp"])
+job_id = "${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}"
+executor.update_parameters(slurm_setup=[f"rm -f logs/{job_id}_*.save_tmp"])
 jobs = [executor.submit(square, 1), *executor.map_array(square, [2, 3])]
 print(sum(job.result() for job in jobs))
