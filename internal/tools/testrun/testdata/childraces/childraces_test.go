@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/tools/testrun/testdata/racy"
 )
 
 // TestChild passes. The process that it starts has a race, and its exit code is ignored.
@@ -14,8 +16,6 @@ func TestChild(t *testing.T) {
 		_ = child.Run()
 		return
 	}
-	shared, done := 0, make(chan struct{})
-	go func() { shared++; close(done) }()
-	shared++
-	<-done
+	racy.First()
+	racy.Second()
 }

@@ -1,23 +1,13 @@
 package races
 
 import (
-	"sync"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/tools/testrun/testdata/racy"
 )
 
-// Each test passes alone. Together they race on shared.
-var (
-	shared  int
-	start   = make(chan struct{})
-	writers sync.WaitGroup
-)
+// The race is between the two tests, so it occurs only if they run in one process.
 
-func write() { <-start; shared++ }
+func TestFirst(t *testing.T) { racy.First() }
 
-func TestFirst(t *testing.T) { writers.Go(write) }
-
-func TestSecond(t *testing.T) {
-	writers.Go(write)
-	close(start)
-	writers.Wait()
-}
+func TestSecond(t *testing.T) { racy.Second() }
