@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/filelock"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -25,7 +26,7 @@ const LockFile = "lock"
 type Dir struct {
 	path string
 	mu   sync.Mutex
-	lock *os.File // nil once closed
+	lock *filelock.File // nil once closed
 }
 
 // OpenDir locks the data directory at path, creating it with mode 0700 if necessary. The kernel releases the lock
@@ -48,7 +49,7 @@ func OpenDir(path string) (*Dir, error) {
 	if err != nil {
 		return nil, dirError(abs, err)
 	}
-	return &Dir{path: abs, lock: lock}, nil
+	return &Dir{path: abs, lock: &filelock.File{File: lock}}, nil
 }
 
 // Path returns the absolute path of the directory.
@@ -112,7 +113,7 @@ func lockFile(path string) (*os.File, error) {
 	}
 	pid := strconv.Itoa(os.Getpid()) + "\n"
 	if err := errors.Join(f.Truncate(0), writeAt(f, pid)); err != nil {
-		_ = f.Close() // closing releases the lock
+		_ = filelock.File{File: f}.Close() // report the write error
 		return nil, err
 	}
 	return f, nil

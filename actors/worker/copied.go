@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/filelock"
 )
 
 // locationFile is the file in a state directory that records the directory's path when an agent last used it.
@@ -62,7 +63,7 @@ func lockHeld(file string) bool {
 	if err != nil {
 		return false
 	}
-	defer f.Close()
+	defer filelock.File{File: f}.Close()
 	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 

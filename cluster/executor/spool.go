@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/filelock"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -27,7 +28,7 @@ type record struct {
 // It is safe for concurrent use.
 type spool struct {
 	dir       string
-	lock      *os.File
+	lock      filelock.File
 	compactAt int64 // from this size, the file is compacted when less than half of it is live
 	ahead     int   // number of zero bytes to preallocate when the file runs out of space
 
@@ -83,7 +84,7 @@ func openSpoolWith(dir string, ahead int, sync func(*os.File) error) (*spool, er
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
 	var err error
-	if s.lock, err = os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if s.lock.File, err = os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
@@ -99,7 +100,7 @@ func openSpoolWith(dir string, ahead int, sync func(*os.File) error) (*spool, er
 }
 
 func (s *spool) close() {
-	if s.lock == nil {
+	if s.lock.File == nil {
 		return
 	}
 	s.writing.Lock()

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/filelock"
 )
 
 // The directories of a store. Blobs and logs are each sharded over 16 subdirectories: few enough for concurrent
@@ -31,7 +32,7 @@ const (
 // logs. It is safe for concurrent use.
 type Store struct {
 	conf Config
-	lock *os.File
+	lock filelock.File
 	disk *disk
 	dirs *dirSync
 
@@ -118,7 +119,7 @@ func (s *Store) takeLock() error {
 		}
 		return fmt.Errorf("lock artifact store: %w", err)
 	}
-	s.lock = f
+	s.lock.File = f
 	return nil
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/internal/files/filelock"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -153,7 +154,7 @@ func Lock(path string) (io.Closer, error) {
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0) // best effort: the PID identifies the holder, but is not part of the lock
 	}
-	return f, nil
+	return filelock.File{File: f}, nil
 }
 
 // Spawn starts a supervisor for a state directory and connects to it. The supervisor runs in its own session and
