@@ -19,7 +19,7 @@ from .files import File
 from .job import Expected, Explanation, Job, Progress
 from .pool import JobPool
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Executor", "Explanation", "Failure", "File", "InvalidRequest", "Job",
            "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed",
