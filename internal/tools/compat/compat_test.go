@@ -103,10 +103,11 @@ func (f files) write(t *testing.T) string {
 func wantBreaks(t *testing.T, before, after files, want string) {
 	t.Helper()
 	var out strings.Builder
-	if err := run(&out, before.write(t), after.write(t)); err != nil {
+	old := before.write(t)
+	if err := run(&out, []string{old}, after.write(t)); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.TrimSpace(out.String()); got != want {
+	if got := strings.TrimSpace(strings.ReplaceAll(out.String(), old+"\t", "")); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 }
@@ -188,7 +189,7 @@ func TestBrokenTree(t *testing.T) {
 		"type error": {release().write(t), release().edit("ID    string", "ID missing").write(t)},
 		"empty tree": {t.TempDir(), release().write(t)},
 	} {
-		if err := run(new(strings.Builder), dirs[0], dirs[1]); err == nil {
+		if err := run(new(strings.Builder), dirs[:1], dirs[1]); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}

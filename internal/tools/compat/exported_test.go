@@ -12,7 +12,7 @@ import (
 
 // TestExported generates api/exported.txt, so that code review shows every name added to the stable API.
 func TestExported(t *testing.T) {
-	_, module, err := openTrees("../../..", "../../..")
+	_, module, err := openTrees(nil, "../../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,10 +3,10 @@
 //
 // Usage:
 //
-//	compat OLD NEW
+//	compat OLD... NEW
 //
-// It checks every importable package of OLD and prints one line for each break. The exit
-// status is 0 if the comparison ran, whether or not it found breaks.
+// It checks every importable package of each OLD, and prints one line for each break: OLD,
+// a tab and the change. The exit status is 0 if the comparison ran, whether or not it found breaks.
 //
 // The rules are those of golang.org/x/exp/apidiff. That package cannot be used here because
 // it compares one package at a time: when a type moves to another package and leaves an
@@ -24,27 +24,30 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: compat OLD NEW")
+	if len(os.Args) < 3 {
+		fmt.Fprintln(os.Stderr, "usage: compat OLD... NEW")
 		os.Exit(2)
 	}
-	if err := run(os.Stdout, os.Args[1], os.Args[2]); err != nil {
+	last := len(os.Args) - 1
+	if err := run(os.Stdout, os.Args[1:last], os.Args[last]); err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
 	}
 }
 
-func run(w io.Writer, oldDir, newDir string) error {
-	before, after, err := openTrees(oldDir, newDir)
+func run(w io.Writer, oldDirs []string, newDir string) error {
+	old, after, err := openTrees(oldDirs, newDir)
 	if err != nil {
 		return err
 	}
-	breaks, err := diff(before, after)
-	if err != nil {
-		return err
-	}
-	for _, line := range breaks {
-		fmt.Fprintln(w, line)
+	for _, before := range old {
+		breaks, err := diff(before, after)
+		if err != nil {
+			return err
+		}
+		for _, line := range breaks {
+			fmt.Fprintf(w, "%s\t%s\n", before.dir, line)
+		}
 	}
 	return nil
 }

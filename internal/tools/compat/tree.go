@@ -28,10 +28,10 @@ type tree struct {
 	packages     map[string]*types.Package
 }
 
-// openTrees opens both versions. They share the new version's dependencies, whose export
-// data is usually in the build cache. Only a dependency that was dropped since is built
-// for the old version.
-func openTrees(oldDir, newDir string) (before, after *tree, err error) {
+// openTrees opens the old versions and the new one. They share the new version's dependencies, whose
+// export data is usually in the build cache. A dependency that was dropped since is built for the
+// first old version that has it.
+func openTrees(oldDirs []string, newDir string) (before []*tree, after *tree, err error) {
 	module, err := goList(newDir, "-m")
 	if err != nil {
 		return nil, nil, err
@@ -46,17 +46,24 @@ func openTrees(oldDir, newDir string) (before, after *tree, err error) {
 	}
 	fset := token.NewFileSet()
 	dependencies := importer.ForCompiler(fset, "gc", func(pkg string) (io.ReadCloser, error) {
-		if exports[pkg] == "" {
-			if err := exports.add(oldDir, pkg); err != nil {
-				return nil, err
+		var err error
+		for _, dir := range oldDirs {
+			if exports[pkg] == "" {
+				err = exports.add(dir, pkg)
 			}
+		}
+		if err != nil {
+			return nil, err
 		}
 		return os.Open(exports[pkg])
 	})
 	open := func(dir string) *tree {
 		return &tree{dir: dir, module: module, fset: fset, dependencies: dependencies, packages: map[string]*types.Package{}}
 	}
-	return open(oldDir), open(newDir), nil
+	for _, dir := range oldDirs {
+		before = append(before, open(dir))
+	}
+	return before, open(newDir), nil
 }
 
 // exportFiles maps import paths to export data in the build cache.
