@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,44 +36,35 @@ func TestOpensWhatWasStored(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := c.Service()
-			read := func(name string, into any) {
-				t.Helper()
-				b, err := os.ReadFile(filepath.Join(from, name))
-				if err == nil {
-					err = json.Unmarshal(b, into)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
 			var jobs []*entropy.Job
-			read("jobs.json", &jobs)
+			readStored(t, release.Name(), "jobs.json", &jobs)
 			for _, was := range jobs {
 				j, err := s.Job(t.Context(), was.ID)
 				if err != nil {
 					t.Errorf("job %s: %v", was.ID, err)
 					continue
 				}
-				if j.State != was.State || j.Attempt != was.Attempt || !reflect.DeepEqual(j.Spec.Command, was.Spec.Command) || len(j.Artifacts) != len(was.Artifacts) || !j.CreatedAt.Equal(was.CreatedAt) {
+				if j.State != was.State && !isDue(was) || j.Number != was.Number || j.Attempt != was.Attempt || j.Held != was.Held ||
+					!reflect.DeepEqual(j.Spec, was.Spec) || !slices.Equal(j.Artifacts, was.Artifacts) || !j.CreatedAt.Equal(was.CreatedAt) {
 					t.Errorf("job %s is %+v, was %+v", was.ID, j, was)
 				}
 			}
 			var actions []entropy.Action
-			read("actions.json", &actions)
+			readStored(t, release.Name(), "actions.json", &actions)
 			for i := range actions {
 				if a, err := s.Action(t.Context(), actions[i].ID); err != nil || actions[i].State.Terminal() && a.State != actions[i].State {
 					t.Errorf("action %s: %+v, %v; it was %s", actions[i].ID, a, err, actions[i].State)
 				}
 			}
 			var schedules []entropy.Schedule
-			read("schedules.json", &schedules)
+			readStored(t, release.Name(), "schedules.json", &schedules)
 			for i := range schedules {
 				if got, err := s.Schedule(t.Context(), schedules[i].Name, 0); err != nil || got.Cron != schedules[i].Cron || got.Zone != schedules[i].Zone {
 					t.Errorf("schedule %s: %+v, %v", schedules[i].Name, got, err)
 				}
 			}
 			var was entropy.Policy
-			read("policy.json", &was)
+			readStored(t, release.Name(), "policy.json", &was)
 			if is, err := s.Policy(t.Context()); err != nil || !reflect.DeepEqual(is, was) {
 				t.Errorf("the policy is %+v, %v; it was %+v", is, err, was)
 			}
@@ -92,6 +84,26 @@ func TestOpensWhatWasStored(t *testing.T) {
 				t.Errorf("%v\n%s", err, r.String())
 			}
 		})
+	}
+}
+
+// isDue reports whether a stored job's start time or first timer has passed, so that its state may change on opening.
+func isDue(j *entropy.Job) bool {
+	if j.Actor != nil && len(j.Actor.Timers) > 0 {
+		return j.Actor.Timers[0].At.Before(time.Now())
+	}
+	return j.Spec.NotBefore != nil && j.Spec.NotBefore.Before(time.Now())
+}
+
+// readStored decodes a listing of testdata/stored.
+func readStored(t *testing.T, release, name string, into any) {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join("testdata", "stored", release, name))
+	if err == nil {
+		err = json.Unmarshal(b, into)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -171,12 +183,14 @@ func TestReadsStoredPair(t *testing.T) {
 	})
 }
 
-// proves P-4 (upgrades): an unencrypted backup made by the release at commit fcf6d0ad can be restored.
+// proves P-4 (upgrades): an unencrypted backup made by an earlier release can be restored.
 func TestRestoresStoredBackup(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	restoreInto(t, backup.Location{Place: unpackStored(t, "fcf6d0ad", "data.tar.gz") + "/backup"}, dir)
-	if j, err := openQuiet(t, dir).Service().Job(t.Context(), "done-1"); err != nil || j.State != entropy.Succeeded || j.Number != 1 {
-		t.Errorf("the job is %+v, %v", j, err)
+	for _, release := range []string{"fcf6d0ad", "22915cdb"} {
+		dir := t.TempDir()
+		restoreInto(t, backup.Location{Place: unpackStored(t, release, "data.tar.gz") + "/backup"}, dir)
+		if j, err := openQuiet(t, dir).Service().Job(t.Context(), "done-1"); err != nil || j.State != entropy.Succeeded || j.Number != 1 {
+			t.Errorf("%s: the job is %+v, %v", release, j, err)
+		}
 	}
 }

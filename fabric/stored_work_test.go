@@ -1,0 +1,121 @@
+package fabric_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+)
+
+// proves P-4 (upgrades): users continue the work that release 0.4.0 stored, with its tokens, files, secrets, messages,
+// saved states and shipped directories.
+func TestContinuesStoredWork(t *testing.T) {
+	t.Parallel()
+	const release = "22915cdb"
+	bed := testbed.New(t)
+	bed.Copy("testdata/stored/" + release)
+	// The archive's worker is not started: its spool names cgroups and files outside the test's directory.
+	bed.Sh("tar --no-same-owner -xzf data.tar.gz ./cp && mv cp control")
+	control := bed.Control("--lease-ttl 5m")
+	admin, err := entropy.NewClient(entropy.ClientConfig{Server: control.URL(), Token: bed.Read("second-admin.token")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer admin.CloseIdle()
+	checkStoredSteps(t, admin, release)
+
+	bed.Sh("entropy cancel running-1 spooled-1 gpu-1")
+	bed.Worker("w2", "--slots 4 --limits off --run-as worker")
+	bed.Sh("entropy release actor-1 project-1 secret-1 shared-spec")
+	for _, step := range []struct{ what, script, want string }{
+		{"a user's token", "entropy whoami --token-file alice.token | grep -o alice | uniq", "alice"},
+		{"output", "entropy logs done-1", "ALPHA\nBETA"},
+		{"an actor's saved state of 40", "entropy send --ask --timeout 5m sleeper-1 2", "42"},
+		{"an unread message", "entropy wait actor-1 >&2; entropy logs actor-1", `{"n":41}`},
+		{"a project and its setup", "entropy wait project-1 >&2; entropy logs project-1", "built shipped"},
+		{"a secret, which the job checks", "entropy wait secret-1 >&2", ""},
+		{"an array's shared spec", "entropy wait shared-spec >&2; entropy logs shared-spec.2", "kept 2"},
+		{"a Slurm job's number", "entropy squeue -h -j $(cat slurm-number) -o '%j %T'", "kept PENDING"},
+		{"a shipped job's results", "entropy slurm fetch $(cat shipped-number) -O fetched >&2; cat fetched/model.txt", "42"},
+	} {
+		if got := strings.TrimSpace(bed.Sh("set -e; %s", step.script)); got != step.want {
+			t.Errorf("%s: %s printed %q, want %q", step.what, step.script, got, step.want)
+		}
+	}
+	continueShippedJob(t, bed, admin, release)
+}
+
+// checkStoredSteps compares the ledger's counts with the release's listing.
+func checkStoredSteps(t *testing.T, c *entropy.Client, release string) {
+	t.Helper()
+	var listed []entropy.StepCounts
+	readStored(t, release, "steps.json", &listed)
+	steps, err := c.Steps(t.Context(), entropy.StepFilter{})
+	if err != nil || len(listed) == 0 {
+		t.Fatalf("%d steps were listed: %v", len(listed), err)
+	}
+	for _, was := range listed {
+		// Entropy's own events may have been added since the start, but imported ones not.
+		kept := func(is entropy.StepCounts) bool {
+			return reflect.DeepEqual(is, was) || strings.HasSuffix(was.Entity, ":*") && is.Entity == was.Entity && is.Step == was.Step && is.N > was.N
+		}
+		if !slices.ContainsFunc(steps, kept) {
+			t.Errorf("the ledger lacks %+v; it has %+v", was, steps)
+		}
+	}
+}
+
+// continueShippedJob runs a dependent of the stored shipped job. It must get the directory and that job's changes.
+func continueShippedJob(t *testing.T, bed *testbed.Bed, c *entropy.Client, release string) {
+	t.Helper()
+	var filter entropy.JobFilter
+	readStored(t, release, "shipped-number", &filter.Number)
+	page, err := c.Jobs(t.Context(), filter)
+	if err != nil || len(page.Jobs) != 1 {
+		t.Fatalf("job %d: %+v, %v", filter.Number, page, err)
+	}
+	// sbatch would have to run in the original directory, so derive the spec from the stored one.
+	spec := page.Jobs[0].Spec
+	const script = "#!/bin/sh\n{ tools/show; cat model.txt; } >seen.txt\n"
+	input := &spec.Inputs[0]
+	input.SHA256, input.Size = fmt.Sprintf("%x", sha256.Sum256([]byte(script))), int64(len(script))
+	if err := c.PutBlob(t.Context(), input.SHA256, input.Size, strings.NewReader(script)); err != nil {
+		t.Fatal(err)
+	}
+	spec.Env = nil // it names the original server
+	spec.After = []entropy.Dependency{{Job: page.Jobs[0].ID, Into: slurm.ResultDir(0, false)}}
+	h, err := c.Spawn(t.Context(), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := bed.Sh("entropy wait %s >&2 && entropy slurm fetch %[1]s -O next >&2 && cat next/seen.txt", h.ID()); got != "built shipped\n42\n" {
+		t.Errorf("the dependent of the shipped job saw %q", got)
+	}
+}
+
+// proves P-4 (upgrades): a worker's spool of release 0.4.0 keeps a running job and a result that was not delivered.
+func TestReadsStoredSpool(t *testing.T) {
+	t.Parallel()
+	s, err := spool.Open(spool.Config{Path: unpackStored(t, "22915cdb", "data.tar.gz") + "/w1/worker-state/spool.log"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if running, ended := s.Counts(); running != 1 || ended != 1 {
+		t.Fatalf("%d jobs are running and %d have ended, want one each", running, ended)
+	}
+	exits, err := s.Exits(t.Context(), 0, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c := exits[0].Completion; c.JobID != "spooled-1" || c.Outcome != "succeeded" || len(c.Artifacts) != 1 {
+		t.Errorf("the result is %+v", c)
+	}
+}
