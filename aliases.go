@@ -60,9 +60,18 @@ const (
 	CodeStale        = core.CodeStale
 )
 
-// Error is an error that can cross process boundaries.
+// Error is an error that can cross process boundaries. It has a machine-readable code, a human-readable message,
+// and a hint that suggests the next step.
 //
-// See [core.Error].
+//	type Error struct {
+//		Code    Code   // the class of the error, such as CodeNotFound; see ErrorCode
+//		Message string // what failed and why
+//		Hint    string // the next step, or ""
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/core.Error]:
+//
+//	go doc api/core.Error
 type Error = core.Error
 
 // Errorf returns an Error with a formatted message and no hint.
@@ -80,9 +89,27 @@ func ErrorCode(err error) Code { return core.ErrorCode(err) }
 // See [core.AsError].
 func AsError(err error) *Error { return core.AsError(err) }
 
-// Event is the common envelope of all events.
+// Event is the common envelope of all events. The same bytes are journaled, published and analyzed.
 //
-// See [core.Event].
+//	type Event struct {
+//		ID             string            // unique to the event
+//		Seq            uint64            // position in the journal, gapless; assigned at commit
+//		TS             time.Time         // wall-clock time; informational, never used for ordering
+//		Type           string            // what happened, such as "job.started"
+//		EntityID       string            // the subject, as "<kind>:<id>"
+//		Version        uint64            // position in the entity's stream, from 1, gapless
+//		CorrelationID  string            // shared by related events
+//		CausationID    string            // the ID of the event or request that caused this one
+//		IdempotencyKey string            // identifies repetitions of one request
+//		Source         Source            // the system that produced the event
+//		Tags           map[string]string // free-form metadata
+//		Attrs          json.RawMessage   // the details: a JSON object that depends on Type
+//		Schema         int               // version of the format
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/core.Event]:
+//
+//	go doc api/core.Event
 type Event = core.Event
 
 // Source identifies the system, and the component within it, that produced an event.
@@ -244,9 +271,22 @@ func DurationBucket(d time.Duration) int { return core.DurationBucket(d) }
 // See [core.FindingPrefix].
 const FindingPrefix = core.FindingPrefix
 
-// Operation makes a mutating call idempotent: calls from one principal with the same ID take effect only once.
+// Operation makes a mutating call idempotent: calls from one principal with the same ID take effect only once. An empty
+// ID means that the caller will not retry the call.
 //
-// See [core.Operation].
+//	type Operation struct {
+//		ID     string // unique to this call and its retries, such as one from NewID
+//		Reason string // free text, recorded with the event
+//
+//		// Device selects one of a worker's GPUs, by index or UUID, for Service.SetWorker. "" means the worker itself.
+//		Device string
+//		// Within is the time that an evacuation may take, for Service.SetWorker.
+//		Within Duration
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/core.Operation]:
+//
+//	go doc api/core.Operation
 type Operation = core.Operation
 
 // MaxBatch is the maximum number of items in a batch call.
@@ -351,9 +391,23 @@ type EndPage = jobs.EndPage
 // See [jobs.StateService].
 type StateService = jobs.StateService
 
-// ArraySpec turns a submission into an array, with one member job for each index or line.
+// ArraySpec turns a submission into an array, with one member job for each index or line. The array has its own job
+// ID, which refers to all members. Member k has the ID "ID.k". Its environment contains ENTROPY_INDEX and, with Lines,
+// ENTROPY_LINE. Its index or line is substituted for Replace in its argv and artifact globs.
 //
-// See [jobs.ArraySpec].
+//	type ArraySpec struct {
+//		First   int      // the first index, at least 0
+//		Last    int      // the last index, at least First
+//		Lines   []string // instead of First and Last: one member per line, indexed from 0
+//		Replace string   // placeholder for the index or line in argv and artifact globs; "" means "{}"
+//
+//		Indices    []int // in place of First and Last: one member for each index, in ascending order
+//		MaxRunning int   // maximum number of members running at once; 0 means no limit
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.ArraySpec]:
+//
+//	go doc api/jobs.ArraySpec
 type ArraySpec = jobs.ArraySpec
 
 // Limits of arrays.
@@ -728,9 +782,44 @@ type BulkReply = jobs.BulkReply
 // See [jobs.BulkItem].
 type BulkItem = jobs.BulkItem
 
-// JobFilter selects jobs.
+// JobFilter selects jobs. Zero fields select all.
 //
-// See [jobs.JobFilter].
+//	type JobFilter struct {
+//		States []State           // jobs in any of these states
+//		Queue  string            // jobs in this queue
+//		Tenant string            // jobs of this tenant
+//		Name   string            // jobs with exactly this name
+//		Array  JobID             // the members of this array
+//		Labels map[string]string // jobs with all of these labels
+//		Number uint64            // the job or array with this number
+//		User   string            // jobs submitted by this user or token; pages may be short, as with Search
+//		Since  time.Time         // jobs submitted at or after this time
+//		Until  time.Time         // jobs submitted before this time
+//		Held   bool              // only jobs that are held and have not ended
+//
+//		ActiveSince time.Time // jobs that have not ended, or ended at or after this time
+//
+//		Parent   JobID // the jobs that this job submitted
+//		Ancestor JobID // the descendants of this actor
+//
+//		// Search selects jobs that match all of its words, ignoring case. A word matches if it equals the job number, or
+//		// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
+//		// worker's name. With Search, a page may be short or empty even if Next is set.
+//		Search string
+//		Limit  int    // jobs per page; 0 means 100, at most MaxBatch
+//		Cursor string // Next from the previous page
+//
+//		// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.
+//		OmitEnv bool
+//		// Fold shortens a listing of array members. Members on one page that have never started, and have the same state,
+//		// priority, Held and Blocked, are listed as one job. JobPage.Folded gives the indexes of the omitted ones. An older
+//		// control plane ignores OmitEnv and Fold.
+//		Fold bool
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.JobFilter]:
+//
+//	go doc api/jobs.JobFilter
 type JobFilter = jobs.JobFilter
 
 // CheckpointPolicy lets a running job save state for its next attempt.
@@ -1011,14 +1100,92 @@ type WaitingList = jobs.WaitingList
 // See [jobs.Rates].
 type Rates = jobs.Rates
 
-// JobSpec describes a job to run.
+// JobSpec describes a job to run. It is immutable once submitted. Either Command or Handler is set, except that a job
+// with an Image may omit the command.
 //
-// See [jobs.JobSpec].
+//	type JobSpec struct {
+//		Name    string            // display name; need not be unique
+//		Command []string          // the program and its arguments, run without a shell
+//		Handler string            // name of a Go handler registered on the worker
+//		Image   string            // OCI image to run in; supplies the default command; the worker needs a container runtime
+//		Payload json.RawMessage   // argument of the handler, at most MaxPayload bytes
+//		Env     map[string]string // environment variables; the submitter's are not inherited
+//		// Secrets maps environment variables to references: the name of one of the tenant's secrets, or file:/PATH on the
+//		// worker.
+//		Secrets map[string]string
+//		Cwd     string // absolute directory on the worker; "" means a fresh scratch directory
+//
+//		Queue    string            // the queue to wait in; "" means "default"
+//		Tenant   string            // the owning tenant; "" means the user's own, or "default" for an administrator
+//		Priority int               // from -100 to 100; higher starts first
+//		Labels   map[string]string // free-form metadata for display and filtering
+//		Require  map[string]string // labels the worker must carry
+//
+//		Resources      Resources    // CPUs, memory and GPUs reserved while the job runs, in addition to one slot
+//		GPU            string       // required GPU model, such as "h100"; see Device.Suits
+//		GPUMemory      Amount       // minimum memory of each GPU, in bytes
+//		AnyOf          []Need       // alternative requirements, in order of preference; see Needs
+//		Preemptible    bool         // may be stopped and requeued for a more urgent job
+//		ConcurrencyKey string       // at most one job per key runs at a time; needs Disconnect.Worker "stop"
+//		After          []Dependency // jobs that must end first
+//		Array          *ArrayMember // set for the members of an array; to create one, use Submission.Array
+//		Nodes          *Nodes       // the nodes of a multi-node job; nil means one node
+//
+//		Inputs    []Input  // files present in the fresh working directory and in ENTROPY_INPUT_DIR before the process starts
+//		Artifacts []string // globs of the files to keep, relative to the working or the artifact directory; see ArtifactPatterns
+//
+//		Project    *Tree  // the content of the working directory, from project.Upload; inputs are added to it
+//		InputTrees []Tree // directories that are placed like Inputs
+//		Setup      *Setup // builds the job's software environment; nil means the worker's software
+//
+//		ArtifactsOn string // ArtifactsAlways (default), or ArtifactsOnSuccess to keep none from failed attempts
+//
+//		Checkpoint *CheckpointPolicy // nil disables checkpoints
+//		Console    *Console          // nil unless the job is interactive
+//		Batch      *Batch            // nil unless submitted with sbatch
+//
+//		Actor bool // the job gets a token and a mailbox, and its children end when it does
+//
+//		Retry      RetryPolicy // how often and how soon the job runs again after a failure
+//		Disconnect Disconnect  // what happens when the worker loses contact with the control plane
+//
+//		RunTimeout   Duration   // time limit of each attempt; 0 means none
+//		AckTimeout   Duration   // time for a worker to acknowledge an assignment; 0 means 10 s
+//		QueueTimeout Duration   // longest time in pending before the first start; 0 means none
+//		Grace        Duration   // time between SIGTERM and SIGKILL when the job is stopped; 0 means 5 s
+//		NotBefore    *time.Time // earliest start; nil means now
+//		NotAfter     *time.Time // deadline; a job not finished by then fails with ReasonDeadline
+//
+//		RestartStuck bool   // may be stopped and run again if it takes far longer than usual
+//		Notify       string // the target or e-mail address that is notified when the job or array ends
+//		NotifyOn     string // NotifyOnEnd (default) or NotifyOnFail
+//
+//		RetryOf JobID // the job that this one repeats; set by Service.Retry
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.JobSpec]:
+//
+//	go doc api/jobs.JobSpec
 type JobSpec = jobs.JobSpec
 
 // Dependency is a job, or a whole array, that must end before another may start.
 //
-// See [jobs.Dependency].
+//	type Dependency struct {
+//		Job JobID  // the job or array to wait for
+//		On  string // how it must end: OnSuccess (default), OnFailure or OnEnd
+//
+//		// Into is the input directory in which the waiting job receives this dependency's artifacts, or "" for none. Each
+//		// member of an array gets a subdirectory named after its index.
+//		Into string
+//		// RetryOf is set only on dependencies that the control plane adds when a job waits for an array that was retried.
+//		// It is the ID of that array. The Job field then names a job that must succeed for the array to count as
+//		// successful.
+//		RetryOf JobID
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.Dependency]:
+//
+//	go doc api/jobs.Dependency
 type Dependency = jobs.Dependency
 
 // Values of Dependency.On.
@@ -1081,9 +1248,68 @@ const (
 	ReasonMember       = jobs.ReasonMember
 )
 
-// Job is the state of one job, built by calling Job.Apply on each of its events.
+// Job is a snapshot of one job's state. The control plane builds it from the job's events. Its JSON form is the API's
+// flat object.
 //
-// See [jobs.Job].
+//	type Job struct {
+//		ID        JobID   // chosen by the submitter, or generated
+//		Number    uint64  // short alternative to the ID, never reused; 0 if the job is older than job numbers
+//		Version   uint64  // number of events applied
+//		State     State   // the job has ended once it is Succeeded, Failed or Canceled
+//		Reason    Reason  // machine-readable cause, once the job has failed or was canceled
+//		Message   string  // one-line description of the last failure, refusal or loss
+//		Spec      JobSpec // the spec as submitted
+//		SpecHash  string  // identifies the spec, to detect a repeated submission
+//		Principal string  // the user or token that submitted it
+//
+//		Lineage *Lineage              // its parent and ancestors; nil unless a job submitted it
+//		Mailbox *Mailbox              // an actor's message counts; nil before its first message
+//		Actor   *actorlog.ActorRecord // the record of an actor's saved state and timers, or nil
+//
+//		Array    *ArraySummary // set only if the job represents an array; see Array.Job
+//		Progress *Progress     // a running job's latest progress, or nil; not persisted
+//
+//		SaveSchedule *SaveSchedule // set for a running job that is asked to save checkpoints; not persisted
+//		Activity     *Activity     // recent resource usage and notices, or nil; not persisted
+//		Expected     *Expected     // estimate from similar jobs; nil without enough history or once ended; not persisted
+//
+//		Blocked          bool // some dependencies in Spec.After have not ended
+//		PriorityNow      *int // overrides Spec.Priority; set by Service.Prioritize
+//		Held             bool // on hold: it does not start until it is released
+//		CancelRequested  bool // its worker was asked to stop it, to cancel it
+//		PreemptRequested bool // its worker was asked to stop it, to requeue it
+//
+//		Attempt  int        // number of the latest attempt, from 1; a short job given back unstarted does not count
+//		Failures int        // failed attempts, counted against Retry.MaxAttempts
+//		Losses   int        // attempts lost with their worker, counted against Retry.MaxLosses
+//		LossOn   []WorkerID // the distinct workers on which the counted losses occurred
+//		Excluded []WorkerID // workers that refused the job or failed while running it
+//
+//		Lease     *Lease       // the live assignment, if any
+//		LastAcked AssignmentID // the newest assignment that was ACKed, or that needed no ACK and was lost
+//		Attempts  []Attempt    // the newest MaxAttemptsKept, oldest first
+//
+//		ExitCode  *int            // the command's exit code, or nil if there is none
+//		Signal    string          // the signal that killed the command, if any
+//		Artifacts []Artifact      // the files that the job produced; read them with Service.OpenArtifact
+//		Result    json.RawMessage // what a Go handler returned, at most MaxResult bytes
+//
+//		Checkpoints       []Checkpoint // most recent checkpoints, oldest first; cleared on success
+//		CheckpointRefused string       // reason for the first refusal since the last saved checkpoint
+//
+//		// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
+//		FilesDeletedAt *time.Time
+//
+//		CreatedAt  time.Time  // when the job was submitted
+//		EligibleAt *time.Time // when the job became ready to run
+//		StartedAt  *time.Time // when the job first started
+//		FinishedAt *time.Time // nil until the job has ended
+//		RetryAt    *time.Time // when a retrying job may be requeued, or a lost one is given to another worker
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.Job]:
+//
+//	go doc api/jobs.Job
 type Job = jobs.Job
 
 // Lease is the time-bounded right of one worker to run one attempt.
@@ -1780,7 +2006,7 @@ type ResultWorkerService = jobs.ResultWorkerService
 // See [jobs.BlobResumer].
 type BlobResumer = jobs.BlobResumer
 
-// ParseInputFrom reads "DIR=JOB:end".
+// ParseInputFrom reads "[DIR=]JOB[:end]".
 //
 // See [jobs.ParseInputFrom].
 func ParseInputFrom(s string) (Dependency, error) { return jobs.ParseInputFrom(s) }
@@ -1877,9 +2103,22 @@ const (
 // See [jobs.Restriction].
 type Restriction = jobs.Restriction
 
-// RetryPolicy controls how a job is retried.
+// RetryPolicy controls how a job is retried. The zero value means the defaults: 3 failures, 5 losses, and a backoff
+// that doubles from 1 s to 5 min.
 //
-// See [jobs.RetryPolicy].
+//	type RetryPolicy struct {
+//		MaxAttempts  int      // the job fails after this many failed attempts; 0 means 3
+//		MaxLosses    int      // the same for attempts that are lost with their worker; 0 means 5
+//		NoRetry      bool     // once started, never run again for any reason
+//		LostTimeout  Duration // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h
+//		Backoff      Duration // delay before the second attempt; 0 means 1 s
+//		BackoffCap   Duration // longest delay between attempts; 0 means 5 min
+//		NonRetryable []int    // exit codes that fail the job at once
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.RetryPolicy]:
+//
+//	go doc api/jobs.RetryPolicy
 type RetryPolicy = jobs.RetryPolicy
 
 // Defaults of RetryPolicy.
@@ -1925,7 +2164,19 @@ type SamplePoint = jobs.SamplePoint
 
 // Submission is a request to create one job or one array of jobs.
 //
-// See [jobs.Submission].
+//	type Submission struct {
+//		ID             JobID   // the job's ID; "" generates one
+//		IdempotencyKey string  // instead of ID: a repeated submission with this key returns the same job
+//		Spec           JobSpec // what to run
+//
+//		Array  *ArraySpec // creates an array with Spec as its template
+//		Hold   bool       // create the job on hold, until Service.Release
+//		Atomic bool       // accept all submissions of the call or none
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/jobs.Submission]:
+//
+//	go doc api/jobs.Submission
 type Submission = jobs.Submission
 
 // SubmitResult is the outcome of one submission.
@@ -3940,9 +4191,88 @@ type PruneRequest = service.PruneRequest
 // See [service.PruneReport].
 type PruneReport = service.PruneReport
 
-// Service is the control plane's API for users and programs.
+// Service is the control plane's API for users and programs. The control plane and Client both implement it and pass
+// the same conformance suite.
 //
-// See [service.Service].
+// Every method may return a Error with CodeUnauthorized, CodeForbidden, CodeOverloaded or
+// CodeUnavailable. Mutating methods may also return CodeDiskFull or CodeUnknown. After
+// CodeUnknown the call may have taken effect, so retry it with the same identifiers. Each method documents its other
+// codes.
+//
+// Methods that take a JobID also accept an array's ID. Job and Wait return a job that represents the array. Cancel,
+// Hold, Release and Prioritize act on every unfinished member. Retry creates a new array from the unsuccessful
+// members, or from all members if all succeeded. Logs and artifacts belong to the individual members.
+//
+//	type Service interface {
+//		// Submit creates jobs from up to MaxBatch submissions and returns one result for each, in order. A rejected
+//		// submission has an Error (CodeInvalid or CodeConflict) and does not affect the others. Repeating a submission with
+//		// the same spec and the same ID or key returns the existing job.
+//		//
+//		// If any submission is Atomic, is an array or has dependencies, the whole call is atomic: on failure it returns an
+//		// error and creates nothing. Jobs may depend on others in the same call. The error is CodeInvalid for a dependency
+//		// cycle, CodeNotFound for an unknown dependency, and CodeTooLarge if MaxLargeArray or MaxGroup is exceeded.
+//		Submit(ctx context.Context, subs []Submission) ([]SubmitResult, error)
+//		// Job returns a job, or CodeNotFound.
+//		Job(ctx context.Context, id JobID) (*Job, error)
+//		// Jobs lists jobs, newest first, in the form of Job.Summary.
+//		Jobs(ctx context.Context, f JobFilter) (JobPage, error)
+//		// Cancel cancels a queued job immediately, and a running job once its processes have exited or its lease has ended.
+//		// It is idempotent. It returns CodeNotFound, or CodeConflict if the job has already succeeded or failed.
+//		Cancel(ctx context.Context, id JobID, op Operation) (*Job, error)
+//		// Retry submits a new job with the spec of a finished one and RetryOf set. The new ID is derived from op.ID, which
+//		// makes the call idempotent. It returns CodeNotFound, or CodeConflict if the job has not ended.
+//		Retry(ctx context.Context, id JobID, op Operation) (*Job, error)
+//		// Hold prevents a job from being assigned until Release; a running attempt continues. It is idempotent. It returns
+//		// CodeNotFound, or CodeConflict if the job has ended.
+//		Hold(ctx context.Context, id JobID, op Operation) (*Job, error)
+//		// Release ends a hold. It returns CodeNotFound, or CodeConflict if the job has ended.
+//		Release(ctx context.Context, id JobID, op Operation) (*Job, error)
+//		// Prioritize changes a job's priority. It returns CodeInvalid, CodeNotFound, or CodeConflict if the job has ended.
+//		Prioritize(ctx context.Context, id JobID, priority int, op Operation) (*Job, error)
+//		// Bulk applies one verb to the selected jobs, one page per call. Repeat the call with Next as the filter's cursor
+//		// until Next is empty. Each job has its own result. An invalid BulkRequest returns CodeInvalid.
+//		Bulk(ctx context.Context, r BulkRequest) (BulkReply, error)
+//		// Wait blocks until all the given jobs have ended or max elapses, and returns those that have ended. It accepts up to
+//		// MaxBatch IDs and returns CodeNotFound for an unknown one.
+//		Wait(ctx context.Context, ids []JobID, max time.Duration) ([]*Job, error)
+//		// WaitAny is like Wait, but returns as soon as at least one of the jobs has ended.
+//		WaitAny(ctx context.Context, ids []JobID, max time.Duration) ([]*Job, error)
+//		// Events returns the journaled events after a position, oldest first. If Wait > 0, it blocks up to that long for the
+//		// first event. It returns CodeConflict if After is from a diverged copy of the journal or in the future, or if the
+//		// events after it were pruned. Each restart begins a new epoch, but earlier positions remain valid.
+//		Events(ctx context.Context, f EventFilter) (EventPage, error)
+//		// Log returns a chunk of a job's output, or CodeNotFound.
+//		Log(ctx context.Context, q LogQuery) (LogChunk, error)
+//		// OpenArtifact returns the content of a published artifact, or CodeNotFound. The caller must close it.
+//		OpenArtifact(ctx context.Context, id JobID, name string) (io.ReadCloser, Artifact, error)
+//		// ArchiveArtifacts returns the selected artifacts, in order, as a tar archive that the caller must close. It returns
+//		// CodeNotFound for an unknown job or artifact name.
+//		ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.ReadCloser, error)
+//		// PutBlob stores a content-addressed input and returns once it is durable. It is idempotent. It returns CodeInvalid
+//		// on a hash mismatch.
+//		PutBlob(ctx context.Context, sha256 string, size int64, r io.Reader) error
+//		// HasBlobs returns the hashes that are not stored.
+//		HasBlobs(ctx context.Context, sha256 []string) (missing []string, err error)
+//		// Workers lists every known worker by name.
+//		Workers(ctx context.Context) ([]WorkerInfo, error)
+//		// SetWorker drains, evacuates, resumes or quarantines a worker. It returns CodeNotFound for an unknown worker.
+//		SetWorker(ctx context.Context, id WorkerID, mode WorkerMode, op Operation) (WorkerInfo, error)
+//		// Policy returns the current policy.
+//		Policy(ctx context.Context) (Policy, error)
+//		// SetPolicy replaces the policy. It returns CodeConflict unless p.Version is the current version, and CodeInvalid
+//		// if p is invalid.
+//		SetPolicy(ctx context.Context, p Policy, op Operation) (Policy, error)
+//		// Explain reports why a job is in its current state and how to unblock it, or returns CodeNotFound.
+//		Explain(ctx context.Context, id JobID) (Explanation, error)
+//		ScheduleService
+//		ActionService
+//		// Status returns a summary of the control plane's state.
+//		Status(ctx context.Context) (Status, error)
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/service.Service]:
+//
+//	go doc api/service.Service
 type Service = service.Service
 
 // WorkerService is the control plane's API for workers.
@@ -3967,7 +4297,19 @@ type EventPage = service.EventPage
 
 // LogQuery selects a chunk of a job's output.
 //
-// See [service.LogQuery].
+//	type LogQuery struct {
+//		JobID   JobID         // the job whose output is read
+//		Stream  string        // "stdout" or "stderr"
+//		Attempt int           // 0 means the newest that started
+//		Member  int           // rank in a multi-node job
+//		Offset  int64         // in bytes; a negative offset counts back from the end
+//		Limit   int           // bytes; 0 means 1 MiB
+//		Wait    time.Duration // how long to wait for new output
+//	}
+//
+// For the definition and any methods, see [github.com/entropy-fabric/entropy/api/service.LogQuery]:
+//
+//	go doc api/service.LogQuery
 type LogQuery = service.LogQuery
 
 // LogChunk is a chunk of a job's output.

@@ -109,6 +109,8 @@ func (c ClientConfig) validate() error {
 // Client implements [Service] and [WorkerService] over HTTP. It is safe for concurrent use, reuses connections, and
 // splits batches larger than MaxBatch. Every error is or wraps an [Error]. [CodeUnavailable] means that the request
 // did not reach the control plane; [CodeUnknown] means that a mutating call may have taken effect.
+//
+// Start with [Client.Spawn], which submits a job and returns its [Handle]. [Service] documents the main methods.
 type Client struct {
 	conf ClientConfig
 	at   atomic.Pointer[endpoint] // the server in use

@@ -10,17 +10,31 @@
 //	h, err := entropy.Spawn(ctx, lab, entropy.JobSpec{Command: []string{"make", "test"}})
 //	j, err := h.Wait(ctx) // waits through lost workers, retries and restarts
 //
-// A [JobSpec] describes what to run. A [Handle] waits for the job, cancels it, and reads
-// its logs and events. [Client] implements [Service] over HTTP.
+// The package's examples (example_test.go) also show arrays, dependencies, artifacts, events and errors.
+//
+// # Main types
+//
+// The index below is long, but most programs need only these types. Each shows its fields or
+// methods, as in "go doc entropy.JobSpec":
+//
+//   - [Client], [ClientConfig]: the connection to a control plane
+//   - [Service]: the client's main methods, with their errors
+//   - [JobSpec], [RetryPolicy], [Dependency]: what to run
+//   - [Submission], [ArraySpec]: job IDs, idempotency keys and arrays, for [SpawnAll]
+//   - [Handle]: waits for a job, cancels it, and reads its logs and events
+//   - [Job], [Event]: a job's state and result, and its history
+//   - [JobFilter], [LogQuery]: select jobs and output
+//   - [Operation]: makes a call safe to repeat
+//   - [Error]: the code, message and hint of a failed call
+//
+// # Other packages
 //
 // To embed a control plane or a worker in a program, use package
 // [github.com/entropy-fabric/entropy/fabric]. To test a program without a server, use
 // package [github.com/entropy-fabric/entropy/entropytest].
 //
-// # Types
-//
 // The types are defined by subject in the packages below api, which document their fields
-// and methods (for example, go doc ./api/jobs JobSpec):
+// and methods (as in "go doc api/jobs.Attempt"):
 //
 //   - [core]: identifiers, errors, events, durations
 //   - [jobs]: jobs, arrays, workers, leases
@@ -30,7 +44,7 @@
 //   - [analysis]: imported events, anomalies, suggestions
 //   - [service]: the control plane's interfaces, its policy, HTTP bodies
 //
-// This package re-exports all their names, so one import is enough: entropy.Job and
-// jobs.Job are the same type. Re-exported variables, such as [States], are copies; treat
+// This package re-exports the names that a client needs, so one import is enough: entropy.Job
+// and jobs.Job are the same type. Re-exported variables, such as [States], are copies; treat
 // them as read-only. These packages depend on the standard library only.
 package entropy

@@ -3,6 +3,8 @@
 //	lab, err := job.Connect()
 //	out, err := job.Output(ctx, lab, job.Spec{Command: []string{"make", "test"}})
 //
+// A [Spec] describes what to run, and a [Job] is its state and result.
+//
 // To run a Go function as a job, define a [Kind] that the client and the worker share:
 //
 //	var Render = job.Define[Scene, Frame]("render")
@@ -30,21 +32,15 @@ import (
 )
 
 type (
-	// Lab is an Entropy cluster: either a client or an in-memory implementation.
+	// Lab is an Entropy cluster: either a client or an in-memory implementation. See [entropy.Service] for its methods.
 	Lab = entropy.Service
-	// Spec describes a job's command, requirements and retry policy.
-	Spec = entropy.JobSpec
 	// Resources holds a job's resource requests, as in Resources{"cpu": CPUs(2), "mem": Bytes(8 << 30)}.
 	Resources = entropy.Resources
-	// Retry sets a job's attempt limits and backoff.
-	Retry = entropy.RetryPolicy
 	// Duration is the duration type of a Spec, as in Duration(2 * time.Hour).
 	Duration = entropy.Duration
 	// ID names a job.
 	ID = entropy.JobID
-	// Job is a snapshot of a job's state.
-	Job = entropy.Job
-	// Handle refers to a submitted job. Use it to wait, cancel, or read logs and events.
+	// Handle refers to a submitted job. Use it to wait, cancel, or read logs and events; see [entropy.Handle] for its methods.
 	Handle = entropy.Handle
 )
 

@@ -4,5 +4,5 @@
 // [ActionTransitions] lists which event may follow which state. A [DeadLetter] holds
 // a message that could not be processed.
 //
-// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+// Package [github.com/entropy-fabric/entropy] re-exports the names listed in api/aliases.txt.
 package actions

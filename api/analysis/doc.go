@@ -7,5 +7,5 @@
 // of one step of one entity. A channel is the kind of test that detected a deviation. Surprise is -log2 of a
 // probability, in bits.
 //
-// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+// Package [github.com/entropy-fabric/entropy] re-exports the names listed in api/aliases.txt.
 package analysis

@@ -4,5 +4,5 @@
 // A [Token] grants a role. An [Enrollment] records a worker that has joined, and a
 // [Signature] authenticates its calls. A [Secret] is a value that jobs refer to by name.
 //
-// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+// Package [github.com/entropy-fabric/entropy] re-exports the names listed in api/aliases.txt.
 package auth

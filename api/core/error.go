@@ -28,9 +28,9 @@ const (
 // Error is an error that can cross process boundaries. It has a machine-readable code, a human-readable message,
 // and a hint that suggests the next step.
 type Error struct {
-	Code    Code   `json:"code"`
-	Message string `json:"message"`
-	Hint    string `json:"hint,omitempty"`
+	Code    Code   `json:"code"`           // the class of the error, such as CodeNotFound; see ErrorCode
+	Message string `json:"message"`        // what failed and why
+	Hint    string `json:"hint,omitempty"` // the next step, or ""
 }
 
 // Error returns the message, followed by the hint when there is one.

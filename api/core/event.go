@@ -11,19 +11,19 @@ import (
 
 // Event is the common envelope of all events. The same bytes are journaled, published and analyzed.
 type Event struct {
-	ID             string            `json:"id"`
-	Seq            uint64            `json:"seq,omitempty"` // position in the journal, gapless; assigned at commit
-	TS             time.Time         `json:"ts"`            // wall-clock time; informational, never used for ordering
-	Type           string            `json:"event_type"`
-	EntityID       string            `json:"entity_id"`         // "<kind>:<id>"
-	Version        uint64            `json:"version,omitempty"` // position in the entity's stream, from 1, gapless
-	CorrelationID  string            `json:"correlation_id,omitempty"`
-	CausationID    string            `json:"causation_id,omitempty"`
-	IdempotencyKey string            `json:"idempotency_key,omitempty"`
-	Source         Source            `json:"source"`
-	Tags           map[string]string `json:"tags,omitempty"`
-	Attrs          json.RawMessage   `json:"attrs,omitempty"`
-	Schema         int               `json:"schema"`
+	ID             string            `json:"id"`                        // unique to the event
+	Seq            uint64            `json:"seq,omitempty"`             // position in the journal, gapless; assigned at commit
+	TS             time.Time         `json:"ts"`                        // wall-clock time; informational, never used for ordering
+	Type           string            `json:"event_type"`                // what happened, such as "job.started"
+	EntityID       string            `json:"entity_id"`                 // the subject, as "<kind>:<id>"
+	Version        uint64            `json:"version,omitempty"`         // position in the entity's stream, from 1, gapless
+	CorrelationID  string            `json:"correlation_id,omitempty"`  // shared by related events
+	CausationID    string            `json:"causation_id,omitempty"`    // the ID of the event or request that caused this one
+	IdempotencyKey string            `json:"idempotency_key,omitempty"` // identifies repetitions of one request
+	Source         Source            `json:"source"`                    // the system that produced the event
+	Tags           map[string]string `json:"tags,omitempty"`            // free-form metadata
+	Attrs          json.RawMessage   `json:"attrs,omitempty"`           // the details: a JSON object that depends on Type
+	Schema         int               `json:"schema"`                    // version of the format
 }
 
 // Source identifies the system, and the component within it, that produced an event.

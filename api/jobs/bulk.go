@@ -176,12 +176,12 @@ func (j *Job) matches(words []string) bool {
 
 // JobFilter selects jobs. Zero fields select all.
 type JobFilter struct {
-	States []State           `json:"states,omitempty"`
-	Queue  string            `json:"queue,omitempty"`
-	Tenant string            `json:"tenant,omitempty"`
-	Name   string            `json:"name,omitempty"`
-	Array  core.JobID        `json:"array,omitempty"` // the members of this array
-	Labels map[string]string `json:"labels,omitempty"`
+	States []State           `json:"states,omitempty"` // jobs in any of these states
+	Queue  string            `json:"queue,omitempty"`  // jobs in this queue
+	Tenant string            `json:"tenant,omitempty"` // jobs of this tenant
+	Name   string            `json:"name,omitempty"`   // jobs with exactly this name
+	Array  core.JobID        `json:"array,omitempty"`  // the members of this array
+	Labels map[string]string `json:"labels,omitempty"` // jobs with all of these labels
 	Number uint64            `json:"number,omitempty"` // the job or array with this number
 	User   string            `json:"user,omitempty"`   // jobs submitted by this user or token; pages may be short, as with Search
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
@@ -197,7 +197,7 @@ type JobFilter struct {
 	// occurs in the ID, name, command, handler, image, queue, tenant, a KEY=VALUE label, a dependency's ID or the
 	// worker's name. With Search, a page may be short or empty even if Next is set.
 	Search string `json:"search,omitempty"`
-	Limit  int    `json:"limit,omitempty"`  // 0 means 100, at most MaxBatch
+	Limit  int    `json:"limit,omitempty"`  // jobs per page; 0 means 100, at most MaxBatch
 	Cursor string `json:"cursor,omitempty"` // Next from the previous page
 
 	// OmitEnv lets a listing leave out Spec.Env, which is often most of a job.

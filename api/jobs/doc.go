@@ -5,5 +5,5 @@
 // [JobTransitions] lists which event may follow which state. A [Worker] works the same way.
 // The caller supplies the time; nothing here does I/O.
 //
-// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+// Package [github.com/entropy-fabric/entropy] re-exports the names listed in api/aliases.txt.
 package jobs

@@ -16,38 +16,38 @@ import (
 // with an Image may omit the command.
 type JobSpec struct {
 	Name    string            `json:"name,omitempty"`    // display name; need not be unique
-	Command []string          `json:"command,omitempty"` // argv, run without a shell
+	Command []string          `json:"command,omitempty"` // the program and its arguments, run without a shell
 	Handler string            `json:"handler,omitempty"` // name of a Go handler registered on the worker
 	Image   string            `json:"image,omitempty"`   // OCI image to run in; supplies the default command; the worker needs a container runtime
 	Payload json.RawMessage   `json:"payload,omitempty"` // argument of the handler, at most MaxPayload bytes
-	Env     map[string]string `json:"env,omitempty"`     // added to the clean environment of the process
+	Env     map[string]string `json:"env,omitempty"`     // environment variables; the submitter's are not inherited
 	// Secrets maps environment variables to references: the name of one of the tenant's secrets, or file:/PATH on the
 	// worker.
 	Secrets map[string]string `json:"secrets,omitempty"`
 	Cwd     string            `json:"cwd,omitempty"` // absolute directory on the worker; "" means a fresh scratch directory
 
-	Queue    string            `json:"queue,omitempty"`  // "" means "default"
-	Tenant   string            `json:"tenant,omitempty"` // "" means "default"
-	Priority int               `json:"priority,omitempty"`
-	Labels   map[string]string `json:"labels,omitempty"`  // free-form metadata for display and filtering
-	Require  map[string]string `json:"require,omitempty"` // labels the worker must carry
+	Queue    string            `json:"queue,omitempty"`    // the queue to wait in; "" means "default"
+	Tenant   string            `json:"tenant,omitempty"`   // the owning tenant; "" means the user's own, or "default" for an administrator
+	Priority int               `json:"priority,omitempty"` // from -100 to 100; higher starts first
+	Labels   map[string]string `json:"labels,omitempty"`   // free-form metadata for display and filtering
+	Require  map[string]string `json:"require,omitempty"`  // labels the worker must carry
 
-	Resources      Resources    `json:"resources,omitempty"`       // reserved while the job runs, in addition to one slot
+	Resources      Resources    `json:"resources,omitempty"`       // CPUs, memory and GPUs reserved while the job runs, in addition to one slot
 	GPU            string       `json:"gpu,omitempty"`             // required GPU model, such as "h100"; see Device.Suits
 	GPUMemory      Amount       `json:"gpu_mem,omitempty"`         // minimum memory of each GPU, in bytes
 	AnyOf          []Need       `json:"any_of,omitempty"`          // alternative requirements, in order of preference; see Needs
 	Preemptible    bool         `json:"preemptible,omitempty"`     // may be stopped and requeued for a more urgent job
 	ConcurrencyKey string       `json:"concurrency_key,omitempty"` // at most one job per key runs at a time; needs Disconnect.Worker "stop"
 	After          []Dependency `json:"after,omitempty"`           // jobs that must end first
-	Array          *ArrayMember `json:"array,omitempty"`           // set for the members of an array
-	Nodes          *Nodes       `json:"nodes,omitempty"`           // nil for a single-node job
+	Array          *ArrayMember `json:"array,omitempty"`           // set for the members of an array; to create one, use Submission.Array
+	Nodes          *Nodes       `json:"nodes,omitempty"`           // the nodes of a multi-node job; nil means one node
 
 	Inputs    []Input  `json:"inputs,omitempty"`    // files present in the fresh working directory and in ENTROPY_INPUT_DIR before the process starts
-	Artifacts []string `json:"artifacts,omitempty"` // globs, relative to the working directory or the artifact directory; see ArtifactPatterns
+	Artifacts []string `json:"artifacts,omitempty"` // globs of the files to keep, relative to the working or the artifact directory; see ArtifactPatterns
 
-	Project    *Tree  `json:"project,omitempty"`     // the content of the working directory; inputs are added to it
+	Project    *Tree  `json:"project,omitempty"`     // the content of the working directory, from project.Upload; inputs are added to it
 	InputTrees []Tree `json:"input_trees,omitempty"` // directories that are placed like Inputs
-	Setup      *Setup `json:"setup,omitempty"`       // nil means that the job uses the worker's software
+	Setup      *Setup `json:"setup,omitempty"`       // builds the job's software environment; nil means the worker's software
 
 	ArtifactsOn string `json:"artifacts_on,omitempty"` // ArtifactsAlways (default), or ArtifactsOnSuccess to keep none from failed attempts
 
@@ -57,27 +57,27 @@ type JobSpec struct {
 
 	Actor bool `json:"actor,omitempty"` // the job gets a token and a mailbox, and its children end when it does
 
-	Retry      RetryPolicy `json:"retry,omitzero"`
-	Disconnect Disconnect  `json:"disconnect,omitzero"`
+	Retry      RetryPolicy `json:"retry,omitzero"`      // how often and how soon the job runs again after a failure
+	Disconnect Disconnect  `json:"disconnect,omitzero"` // what happens when the worker loses contact with the control plane
 
-	RunTimeout   core.Duration `json:"run_timeout,omitzero"`   // 0 means none
-	AckTimeout   core.Duration `json:"ack_timeout,omitzero"`   // 0 means 10 s
+	RunTimeout   core.Duration `json:"run_timeout,omitzero"`   // time limit of each attempt; 0 means none
+	AckTimeout   core.Duration `json:"ack_timeout,omitzero"`   // time for a worker to acknowledge an assignment; 0 means 10 s
 	QueueTimeout core.Duration `json:"queue_timeout,omitzero"` // longest time in pending before the first start; 0 means none
-	Grace        core.Duration `json:"grace,omitzero"`         // time between TERM and KILL; 0 means 5 s
-	NotBefore    *time.Time    `json:"not_before,omitempty"`
-	NotAfter     *time.Time    `json:"not_after,omitempty"` // deadline; a job not finished by then fails with ReasonDeadline
+	Grace        core.Duration `json:"grace,omitzero"`         // time between SIGTERM and SIGKILL when the job is stopped; 0 means 5 s
+	NotBefore    *time.Time    `json:"not_before,omitempty"`   // earliest start; nil means now
+	NotAfter     *time.Time    `json:"not_after,omitempty"`    // deadline; a job not finished by then fails with ReasonDeadline
 
 	RestartStuck bool   `json:"restart_stuck,omitempty"` // may be stopped and run again if it takes far longer than usual
 	Notify       string `json:"notify,omitempty"`        // the target or e-mail address that is notified when the job or array ends
 	NotifyOn     string `json:"notify_on,omitempty"`     // NotifyOnEnd (default) or NotifyOnFail
 
-	RetryOf core.JobID `json:"retry_of,omitempty"` // set by Retry
+	RetryOf core.JobID `json:"retry_of,omitempty"` // the job that this one repeats; set by Service.Retry
 }
 
 // Dependency is a job, or a whole array, that must end before another may start.
 type Dependency struct {
-	Job core.JobID `json:"job"`
-	On  string     `json:"on,omitempty"` // OnSuccess (default), OnFailure or OnEnd
+	Job core.JobID `json:"job"`          // the job or array to wait for
+	On  string     `json:"on,omitempty"` // how it must end: OnSuccess (default), OnFailure or OnEnd
 
 	// Into is the input directory in which the waiting job receives this dependency's artifacts, or "" for none. Each
 	// member of an array gets a subdirectory named after its index.
@@ -149,39 +149,39 @@ const (
 	ReasonMember       Reason = "member" // a member stopped because another one of its job was lost or failed
 )
 
-// Job is the state of one job, built by calling [Job.Apply] on each of its events. Its JSON form is the API's flat
-// object; see [Job.MarshalJSON].
+// Job is a snapshot of one job's state. The control plane builds it from the job's events. Its JSON form is the API's
+// flat object.
 type Job struct {
-	ID        core.JobID `json:"id"`
-	Number    uint64     `json:"number,omitempty"` // short alternative to the ID, never reused; 0 if the job is older than job numbers
-	Version   uint64     `json:"version"`          // number of events applied
-	State     State      `json:"state"`
-	Reason    Reason     `json:"reason,omitempty"`
-	Message   string     `json:"message,omitempty"` // one-line description of the last failure, refusal or loss
-	Spec      JobSpec    `json:"-"`                 // stored once, separately from the record
-	SpecHash  string     `json:"spec_hash"`         // see SpecHash
-	Principal string     `json:"principal,omitempty"`
+	ID        core.JobID `json:"id"`                  // chosen by the submitter, or generated
+	Number    uint64     `json:"number,omitempty"`    // short alternative to the ID, never reused; 0 if the job is older than job numbers
+	Version   uint64     `json:"version"`             // number of events applied
+	State     State      `json:"state"`               // the job has ended once it is Succeeded, Failed or Canceled
+	Reason    Reason     `json:"reason,omitempty"` // machine-readable cause, once the job has failed or was canceled
+	Message   string     `json:"message,omitempty"`   // one-line description of the last failure, refusal or loss
+	Spec      JobSpec    `json:"-"`                   // the spec as submitted
+	SpecHash  string     `json:"spec_hash"`           // identifies the spec, to detect a repeated submission
+	Principal string     `json:"principal,omitempty"` // the user or token that submitted it
 
-	Lineage *Lineage              `json:"lineage,omitempty"` // nil unless a job submitted it
-	Mailbox *Mailbox              `json:"mailbox,omitempty"` // nil before its first message
-	Actor   *actorlog.ActorRecord `json:"actor,omitempty"`
+	Lineage *Lineage              `json:"lineage,omitempty"` // its parent and ancestors; nil unless a job submitted it
+	Mailbox *Mailbox              `json:"mailbox,omitempty"` // an actor's message counts; nil before its first message
+	Actor   *actorlog.ActorRecord `json:"actor,omitempty"`   // the record of an actor's saved state and timers, or nil
 
 	Array    *ArraySummary `json:"-"`                  // set only if the job represents an array; see Array.Job
 	Progress *Progress     `json:"progress,omitempty"` // a running job's latest progress, or nil; not persisted
 
 	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // set for a running job that is asked to save checkpoints; not persisted
-	Activity     *Activity     `json:"activity,omitempty"`      // nil if there are no samples or notices; not persisted
-	Expected     *Expected     `json:"expected,omitempty"`      // nil if there is too little history or the job has ended; not persisted
+	Activity     *Activity     `json:"activity,omitempty"`      // recent resource usage and notices, or nil; not persisted
+	Expected     *Expected     `json:"expected,omitempty"`      // estimate from similar jobs; nil without enough history or once ended; not persisted
 
-	Blocked          bool `json:"blocked,omitempty"`      // some dependencies in Spec.After have not ended
-	PriorityNow      *int `json:"priority_now,omitempty"` // set by Reprioritize, in place of Spec.Priority
-	Held             bool `json:"held,omitempty"`
-	CancelRequested  bool `json:"cancel_requested,omitempty"`
-	PreemptRequested bool `json:"preempt_requested,omitempty"`
+	Blocked          bool `json:"blocked,omitempty"`           // some dependencies in Spec.After have not ended
+	PriorityNow      *int `json:"priority_now,omitempty"`      // overrides Spec.Priority; set by Service.Prioritize
+	Held             bool `json:"held,omitempty"`              // on hold: it does not start until it is released
+	CancelRequested  bool `json:"cancel_requested,omitempty"`  // its worker was asked to stop it, to cancel it
+	PreemptRequested bool `json:"preempt_requested,omitempty"` // its worker was asked to stop it, to requeue it
 
-	Attempt  int             `json:"attempt,omitempty"`  // number of the last assignment, not counting a [Grant] that was given back unstarted
-	Failures int             `json:"failures,omitempty"` // counted against Retry.MaxAttempts
-	Losses   int             `json:"losses,omitempty"`   // counted against Retry.MaxLosses
+	Attempt  int             `json:"attempt,omitempty"`  // number of the latest attempt, from 1; a short job given back unstarted does not count
+	Failures int             `json:"failures,omitempty"` // failed attempts, counted against Retry.MaxAttempts
+	Losses   int             `json:"losses,omitempty"`   // attempts lost with their worker, counted against Retry.MaxLosses
 	LossOn   []core.WorkerID `json:"loss_on,omitempty"`  // the distinct workers on which the counted losses occurred
 	Excluded []core.WorkerID `json:"excluded,omitempty"` // workers that refused the job or failed while running it
 
@@ -189,10 +189,10 @@ type Job struct {
 	LastAcked core.AssignmentID `json:"last_acked,omitempty"` // the newest assignment that was ACKed, or that needed no ACK and was lost
 	Attempts  []Attempt         `json:"attempts,omitempty"`   // the newest MaxAttemptsKept, oldest first
 
-	ExitCode  *int            `json:"exit_code,omitempty"`
-	Signal    string          `json:"signal,omitempty"`
-	Artifacts []Artifact      `json:"artifacts,omitempty"`
-	Result    json.RawMessage `json:"result,omitempty"` // what a Go handler returned, at most MaxResult bytes
+	ExitCode  *int            `json:"exit_code,omitempty"` // the command's exit code, or nil if there is none
+	Signal    string          `json:"signal,omitempty"`    // the signal that killed the command, if any
+	Artifacts []Artifact      `json:"artifacts,omitempty"` // the files that the job produced; read them with Service.OpenArtifact
+	Result    json.RawMessage `json:"result,omitempty"`    // what a Go handler returned, at most MaxResult bytes
 
 	Checkpoints       []Checkpoint `json:"checkpoints,omitempty"`        // most recent checkpoints, oldest first; cleared on success
 	CheckpointRefused string       `json:"checkpoint_refused,omitempty"` // reason for the first refusal since the last saved checkpoint
@@ -200,11 +200,11 @@ type Job struct {
 	// FilesDeletedAt is when the job's files were deleted on request. The job still lists them.
 	FilesDeletedAt *time.Time `json:"files_deleted_at,omitempty"`
 
-	CreatedAt  time.Time  `json:"created_at"`
-	EligibleAt *time.Time `json:"eligible_at,omitempty"`
-	StartedAt  *time.Time `json:"started_at,omitempty"` // when the job first started
-	FinishedAt *time.Time `json:"finished_at,omitempty"`
-	RetryAt    *time.Time `json:"retry_at,omitempty"` // when a retrying job may be requeued, or a lost one is given to another worker
+	CreatedAt  time.Time  `json:"created_at"`            // when the job was submitted
+	EligibleAt *time.Time `json:"eligible_at,omitempty"` // when the job became ready to run
+	StartedAt  *time.Time `json:"started_at,omitempty"`  // when the job first started
+	FinishedAt *time.Time `json:"finished_at,omitempty"` // nil until the job has ended
+	RetryAt    *time.Time `json:"retry_at,omitempty"`    // when a retrying job may be requeued, or a lost one is given to another worker
 }
 
 // Lease is the time-bounded right of one worker to run one attempt. It is

@@ -13,12 +13,12 @@ import (
 // RetryPolicy controls how a job is retried. The zero value means the defaults: 3 failures, 5 losses, and a backoff
 // that doubles from 1 s to 5 min.
 type RetryPolicy struct {
-	MaxAttempts  int           `json:"max_attempts,omitempty"`  // failures allowed before the job fails; 0 means 3
-	MaxLosses    int           `json:"max_losses,omitempty"`    // losses allowed before the job fails; 0 means 5
-	NoRetry      bool          `json:"no_retry,omitempty"`      // once ACKed, never run again for any reason
+	MaxAttempts  int           `json:"max_attempts,omitempty"`  // the job fails after this many failed attempts; 0 means 3
+	MaxLosses    int           `json:"max_losses,omitempty"`    // the same for attempts that are lost with their worker; 0 means 5
+	NoRetry      bool          `json:"no_retry,omitempty"`      // once started, never run again for any reason
 	LostTimeout  core.Duration `json:"lost_timeout,omitzero"`   // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h
 	Backoff      core.Duration `json:"backoff,omitzero"`        // delay before the second attempt; 0 means 1 s
-	BackoffCap   core.Duration `json:"backoff_cap,omitzero"`    // 0 means 5 min
+	BackoffCap   core.Duration `json:"backoff_cap,omitzero"`    // longest delay between attempts; 0 means 5 min
 	NonRetryable []int         `json:"non_retryable,omitempty"` // exit codes that fail the job at once
 }
 

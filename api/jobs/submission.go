@@ -4,12 +4,12 @@ import "github.com/entropy-fabric/entropy/api/core"
 
 // Submission is a request to create one job or one array of jobs.
 type Submission struct {
-	ID             core.JobID `json:"id,omitempty"`              // chosen by the caller, or empty
-	IdempotencyKey string     `json:"idempotency_key,omitempty"` // an alternative to ID
-	Spec           JobSpec    `json:"spec"`
+	ID             core.JobID `json:"id,omitempty"`              // the job's ID; "" generates one
+	IdempotencyKey string     `json:"idempotency_key,omitempty"` // instead of ID: a repeated submission with this key returns the same job
+	Spec           JobSpec    `json:"spec"`                      // what to run
 
 	Array  *ArraySpec `json:"array,omitempty"`  // creates an array with Spec as its template
-	Hold   bool       `json:"hold,omitempty"`   // create the job on hold; see Hold
+	Hold   bool       `json:"hold,omitempty"`   // create the job on hold, until Service.Release
 	Atomic bool       `json:"atomic,omitempty"` // accept all submissions of the call or none
 }
 

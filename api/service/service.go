@@ -167,13 +167,13 @@ type EventPage struct {
 
 // LogQuery selects a chunk of a job's output.
 type LogQuery struct {
-	JobID   core.JobID
-	Stream  string // "stdout" or "stderr"
-	Attempt int    // 0 means the newest that started
-	Member  int    // rank in a multi-node job
-	Offset  int64  // a negative offset counts back from the end
-	Limit   int    // bytes; 0 means 1 MiB
-	Wait    time.Duration
+	JobID   core.JobID    // the job whose output is read
+	Stream  string        // "stdout" or "stderr"
+	Attempt int           // 0 means the newest that started
+	Member  int           // rank in a multi-node job
+	Offset  int64         // in bytes; a negative offset counts back from the end
+	Limit   int           // bytes; 0 means 1 MiB
+	Wait    time.Duration // how long to wait for new output
 }
 
 // LogChunk is a chunk of a job's output. To follow the output, repeat the query from Next until EOF.

@@ -212,8 +212,6 @@ func (y *tidy) checkImport(s *source, imp *ast.ImportSpec, p string) {
 			y.report(imp.Pos(), "the root and api import only api and the standard library (and %s; the root also %s), not %s", belowAPI, belowRoot, p)
 		case own && top == "api" && slices.Index(apiPackages, path.Base(target)) > slices.Index(apiPackages, path.Base(s.dir)):
 			y.report(imp.Pos(), "a package below api imports only those before it in %v", apiPackages)
-		case own && targetTop == "api" && top != "api" && s.dir != "." && s.dir != belowRoot:
-			y.report(imp.Pos(), "import the root instead of %s: outside api, a name has one spelling", target)
 		case own && slices.Contains(wiring, targetTop) && !slices.Contains(wiring, top):
 			y.report(imp.Pos(), "nothing imports %s except fabric, cmd and examples", targetTop)
 		case own && top == "internal" && slices.Contains(strangers, targetTop) && !slices.ContainsFunc(aboveLayers, func(f string) bool { return within(s.dir, f) }):
