@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -62,10 +62,21 @@ func failOrphan(c *entropy.Completion) {
 	c.Outcome, c.Reason, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, errOrphaned.Error(), true
 }
 
-// inCopy reports whether the run is a batch job in a copy of the submitter's directory.
-func (r *run) inCopy() bool {
-	spec := &r.item.Assignment.Spec
-	return spec.Batch != nil && spec.Cwd == ""
+// batchSource describes where the files come from when a batch job runs in a copy of the submitter's directory.
+func batchSource(a *entropy.Assignment) jobdir.Source {
+	b := a.Spec.Batch
+	s := jobdir.Source{Dir: b.Dir, Host: b.Variables["SLURM_SUBMIT_HOST"], Script: a.Spec.Command[0], Aside: shipped.AsideDir(numberOr(a.Number, a.JobID))}
+	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
+		s.OldPaths = strings.Split(origin, "\n")
+	}
+	s.Staged.Contains = func(name string) bool { return slurm.ResultDepth(name) > 0 }
+	for _, d := range shipped.Dependencies(&a.Spec) {
+		s.Staged.Dirs = append(s.Staged.Dirs, d.Into)
+	}
+	if len(s.Staged.Dirs) > 0 {
+		s.Staged.Root = slurm.ResultRoot(s.Staged.Dirs[0])
+	}
+	return s
 }
 
 // beginBatch prepares the commands, the variables and the files of a batch job.
@@ -80,7 +91,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	if err == nil {
 		err = r.item.As.Do(func() error { return cmp.Or(state.job.Create(program), r.writeLocalHostFiles(), r.prepareLogin(state)) })
 	}
-	if err == nil && r.inCopy() {
+	if err == nil && r.item.inCopy() {
 		err = r.item.As.Do(func() error { return r.mergeResults(c) })
 	}
 	if err != nil {
@@ -106,7 +117,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 // batchJob describes the run for srun and scontrol.
 func (r *run) batchJob() step.Job {
 	a := &r.item.Assignment
-	j := step.Job{Dir: r.temp + "/slurm", Rank: a.Rank, Workdir: cmp.Or(r.shared, r.workdir()), Copy: r.inCopy(), NoRequeue: a.Spec.Retry.NoRetry}
+	j := step.Job{Dir: r.temp + "/slurm", Rank: a.Rank, Workdir: cmp.Or(r.shared, r.workdir()), Copy: r.item.inCopy(), NoRequeue: a.Spec.Retry.NoRetry}
 	j.Devices = r.item.GPUs.Environ
 	whole := func(n entropy.Amount) int { return int((n + entropy.Unit - 1) / entropy.Unit) }
 	node := step.Node{Name: string(r.item.Worker), CPUs: max(1, whole(a.Resources[entropy.ResourceCPU])), GPUs: len(a.GPUs)}
@@ -229,10 +240,10 @@ func (r *run) batchEnvironment(list []string) []string {
 		env["TMPDIR"] = r.temp
 	}
 	path := r.batch.job.Bin() + ":" + env["PATH"]
-	if r.inCopy() { // the submitter's paths may not exist here
+	if r.item.inCopy() { // the submitter's paths may not exist here
 		path += ":" + cmp.Or(os.Getenv("PATH"), DefaultPath)
 	}
-	if !r.mayUse(env["HOME"], 0) || r.inCopy() && !r.mayUse(env["HOME"], unix.W_OK) {
+	if !r.mayUse(env["HOME"], 0) || r.item.inCopy() && !r.mayUse(env["HOME"], unix.W_OK) {
 		env["HOME"] = r.home()
 	}
 	env["PATH"], env["PWD"], env[step.EnvDir] = path, r.batch.job.Workdir, r.batch.job.Dir
@@ -288,7 +299,7 @@ func (r *run) mergeResults(c *entropy.Completion) error {
 func (r *run) watchBatch() {
 	spec := &r.item.Assignment.Spec
 	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
-	warnAt := r.began + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
+	warnAt := max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
 	tick := time.NewTicker(batchPoll)
 	defer tick.Stop()
 	for {
@@ -297,7 +308,7 @@ func (r *run) watchBatch() {
 			return
 		case <-tick.C:
 		}
-		if !warned && boottime.Now()-r.pauses.total() >= warnAt {
+		if !warned && r.clock.Elapsed() >= warnAt {
 			name, _ := entropy.ParseSignal(spec.Batch.Signal) // the spec is valid
 			warned = r.deliver(unix.SignalNum(name), Signal{Steps: !spec.Batch.SignalShell})
 		}

@@ -69,8 +69,8 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 			return err
 		}
 	}
-	for i := 0; r.copy != nil && i < len(r.copy.notes); i++ {
-		f.writeStderr("entropy: warning: " + r.copy.notes[i] + "\n")
+	for _, text := range r.copy.Warnings() {
+		f.writeStderr("entropy: warning: " + text + "\n")
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (r *run) inheritance() *Inheritance {
 // The job normally gets the submitter's umask. The exception is a temporary account that runs in the submitter's directory: the
 // submitter and the next attempt use other accounts, so the job's files are made as writable as the directory.
 func (r *run) batchUmask() (mask fs.FileMode, differs bool) {
-	if r.item.As.Own && !r.inCopy() {
+	if r.item.As.Own && !r.item.inCopy() {
 		info, err := os.Stat(r.workdir())
 		if err != nil {
 			return 0, false
@@ -66,7 +66,7 @@ func (r *run) batchUmask() (mask fs.FileMode, differs bool) {
 // noteReplacedDir adds a note to the job's output if its directory was replaced after submission.
 func (r *run) noteReplacedDir() {
 	old := &r.item.Assignment.Spec.Batch.Dir
-	if r.inCopy() || old.Inode == 0 {
+	if r.item.inCopy() || old.Inode == 0 {
 		return
 	}
 	var here entropy.Directory

@@ -13,7 +13,7 @@ import (
 // job's output. Comparing content is not enough: a project often contains results of an earlier run, which the job may
 // rewrite unchanged.
 func (r *run) stampProject() (err error) {
-	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 && !r.inCopy() {
+	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 && !r.item.inCopy() {
 		return nil
 	}
 	if r.placed, err = r.dir.Stamp(); err != nil {
@@ -25,10 +25,10 @@ func (r *run) stampProject() (err error) {
 // collect gathers a run's artifacts.
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
-	if len(spec.Artifacts) == 0 && !r.inCopy() && (r.untouched || r.dir.NoArtifacts()) {
+	if len(spec.Artifacts) == 0 && !r.item.inCopy() && (r.untouched || r.dir.NoArtifacts()) {
 		return
 	}
-	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed, Written: r.inCopy()}
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed, Written: r.item.inCopy()}
 	if spec.HasInputs() {
 		w.Inputs = r.dir.Inputs()
 	}
@@ -37,9 +37,9 @@ func (r *run) collect(x *spool.Exit) {
 	}
 	if r.plan.InWorkdir && (len(spec.Artifacts) > 0 || w.Written) {
 		w.Given, _ = r.plan.Given() // on error, wildcards also collect the unchanged input files
-		w.Given = append(w.Given, r.inherited()...)
+		w.Given = append(w.Given, r.copy.Inherited()...)
 	}
-	r.preventLosses(&x.Completion)
+	r.copy.PreventLosses(&x.Completion)
 	if r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
 	}
@@ -51,7 +51,7 @@ func (r *run) collect(x *spool.Exit) {
 	err := r.item.As.Do(func() error { return workspace.Gather(ctx, x, spec, w) })
 	r.noteReader(x)
 	if err == nil {
-		r.saveCopy(ctx, x)
+		r.copy.Save(ctx, x)
 	} else if ctx.Err() == nil {
 		r.broken(&x.Completion, err)
 	} else {

@@ -44,7 +44,7 @@ func (e *Engine) expectsEnd(ended []entropy.AssignmentID) (expects bool) {
 	since := boottime.Now() - briefRun
 	e.runs.Range(func(_, v any) bool {
 		r, ok := v.(*run)
-		expects = ok && r.began > since && !slices.Contains(ended, r.item.Assignment.AssignmentID)
+		expects = ok && r.clock.began > since && !slices.Contains(ended, r.item.Assignment.AssignmentID)
 		return !expects
 	})
 	return expects

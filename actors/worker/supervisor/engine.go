@@ -247,7 +247,7 @@ func (e *Engine) begin(it StartItem) {
 		r.console = newConsole(&r.item.Assignment, r.signal)
 		e.consoles.add(r.console)
 	}
-	r.began = boottime.Now()
+	r.clock = runClock{assignment: &r.item.Assignment, watch: e.watch, began: boottime.Now()}
 	e.running++
 	e.runs.Store(it.Assignment.AssignmentID, r)
 	e.watch.Add(it.Assignment.AssignmentID, it.limits(), r)
@@ -277,7 +277,7 @@ func (it *StartItem) limits() deadline.Limits {
 func (e *Engine) finish(r *run, x spool.Exit) {
 	e.charge(&x.Completion)
 	e.consoles.release(r.console, e.closing)
-	e.lastWasBrief.Store(boottime.Now()-r.began < briefRun)
+	e.lastWasBrief.Store(boottime.Now()-r.clock.began < briefRun)
 	defer func() {
 		e.watch.Remove(x.ID())
 		e.runs.Delete(x.ID())
@@ -333,7 +333,7 @@ func (e *Engine) Renew(ids []entropy.AssignmentID, trust time.Duration) {
 		e.watch.Renew(id, trust)
 		v, _ := e.runs.Load(id)
 		if r, ok := v.(*run); ok {
-			r.renewed.Store(now)
+			r.clock.renewed.Store(now)
 		}
 	}
 }

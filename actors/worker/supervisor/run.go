@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
@@ -35,15 +36,15 @@ type run struct {
 	place     *place // its reusable directories; nil if they cannot be reused
 	untouched bool   // it has ended without modifying its directories
 
-	began   time.Duration // on the boot clock
-	renewed atomic.Int64  // boot clock time of the last lease renewal, or 0
-	pauses  stopwatch     // how long it was kept from running; see pauseTimeout
+	clock runClock
 
 	shared string // a symlink to the working directory, with the same path on all members; "" if none
 
-	console *console   // nil unless the job is interactive
-	batch   *batch     // nil unless it is a batch job; set under mu
-	copy    *batchCopy // its copy of the submitter's directory; nil unless that copy's state is saved
+	console *console     // nil unless the job is interactive
+	batch   *batch       // nil unless it is a batch job; set under mu
+	copy    *jobdir.Copy // its copy of the submitter's directory; nil unless that copy's state is saved
+
+	tethered bool // its processes must not outlive the supervisor, which holds its directory's lock
 
 	plan    workspace.Plan
 	placed  time.Time // see workspace.Wanted.Placed
@@ -80,7 +81,7 @@ type run struct {
 func (r *run) Term(reason entropy.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended && (reason == entropy.ReasonCancel && !r.inCopy() || reason == entropy.ReasonSuperseded) {
+	if r.ended && (reason == entropy.ReasonCancel && !r.item.inCopy() || reason == entropy.ReasonSuperseded) {
 		if r.unwanted = reason; r.interrupt != nil {
 			r.interrupt()
 		}
@@ -193,8 +194,8 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case r.item.Stopped != "":
 		c.Outcome, c.Reason = stopped(r.item.Stopped), r.item.Stopped
 		return
-	case errors.As(err, new(noDirectory)):
-		failDirectory(c, err.Error())
+	case errors.As(err, new(jobdir.PermanentError)):
+		jobdir.Fail(c, err.Error())
 		return
 	case r.batch != nil && r.batch.orphaned():
 		failOrphan(c)
@@ -265,9 +266,7 @@ func (r *run) execute(x *spool.Exit) error {
 		err = r.retryOnShortage(func() error { return r.spawn(b) })
 	}
 	if err == nil {
-		release := r.tether(&x.Completion)
 		err = r.wait(&x.Completion)
-		release()
 		r.checkGuests(&x.Completion)
 	}
 	r.console.settle()
@@ -424,6 +423,9 @@ func (r *run) rememberProcess(pid int, asked uint64) {
 
 // wait blocks until the whole process tree is gone and records the outcome in c.
 func (r *run) wait(c *entropy.Completion) error {
+	if r.tethered {
+		defer jobdir.Tether(r.tree.leader, c)()
+	}
 	defer r.stopMeasuring()
 	pid := r.tree.leader
 	r.e.children.await(pid)

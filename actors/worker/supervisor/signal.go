@@ -99,6 +99,20 @@ func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	return sent
 }
 
+// signalAll sends a signal to every process of the run.
+func (r *run) signalAll(signal unix.Signal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tree == nil || r.ended {
+		return
+	}
+	_ = unix.Kill(-r.tree.leader, signal) // the process may have exited already
+	others, _ := r.tree.processes()
+	for pid := range others {
+		_ = unix.Kill(pid, signal) // the process may have exited already
+	}
+}
+
 // processes returns the job's processes by pid, and the pid of the first. For a container that
 // is hidden from this account it returns the runtime's client, which forwards signals.
 func (t *tree) processes() (job map[int]process, first int) {

@@ -1,4 +1,4 @@
-// Package dirlock keeps two attempts of a batch job from running in one shared directory.
+// Package dirlock keeps two attempts of a job from running in one shared directory.
 //
 // The lock is a file that its holder touches every second while another attempt probes it. Kernel locks are
 // unsuitable: NFSv3 keeps a dead host's byte-range locks until the host returns, NFSv4 keeps them for 90 s or more,
@@ -64,10 +64,10 @@ type Lock struct {
 	touch func() error
 }
 
-// For returns the lock of an assignment, or nil if it needs none.
+// For returns the lock of an assignment that runs in its submitter's directory, or nil if it needs none.
 func For(a *entropy.Assignment, worker entropy.WorkerID, as runas.Account) *Lock {
 	s := &a.Spec
-	if s.Batch == nil || s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
+	if s.Cwd == "" || a.Rank > 0 || workspace.Enclosing(s.Cwd) != "" {
 		return nil
 	}
 	lost := map[string]bool{}

@@ -1,4 +1,4 @@
-package supervisor
+package jobdir
 
 import (
 	"cmp"
@@ -17,50 +17,50 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
-// preventLosses checks a batch job that ran in a copy of the submitter's directory. It looks for files that the job
+// PreventLosses checks a job that ran in a copy of the submitter's directory. It looks for files that the job
 // wrote but that would not be saved, such as those outside the copy. It fails the job if they cannot be delivered to
 // the paths where the user expects them.
-func (r *run) preventLosses(c *entropy.Completion) {
-	if r.copy == nil {
+func (d *Copy) PreventLosses(c *entropy.Completion) {
+	if d == nil {
 		return
 	}
-	if r.rescueStrays(c); r.item.As.UID == 0 { // only the worker's account can write outside the workspace
-		r.reportFarStrays(c)
+	if d.rescueStrays(c); d.As.UID == 0 { // only the worker's account can write outside the workspace
+		d.reportFarStrays(c)
 	}
-	r.reportOldPaths(c)
+	d.reportOldPaths(c)
 	var lost []string
-	_ = r.item.As.Do(func() (err error) { lost, err = r.copy.MakeReadable(); return err }) // on error, collecting the files fails too
+	_ = d.As.Do(func() (err error) { lost, err = d.files.MakeReadable(); return err }) // on error, collecting the files fails too
 	if len(lost) > 0 {
 		failIfContinuing(c, human.Some(lost, 3)+" cannot be saved; a file must be readable, and its name one line of UTF-8")
 	}
 }
 
 // strays returns the files that the job wrote in its workspace but outside its copy of the submitter's directory.
-func (r *run) strays() (names []string) {
-	list, _ := os.ReadDir(r.dir.Path()) // on error, collecting the files fails too
+func (d *Copy) strays() (names []string) {
+	list, _ := os.ReadDir(d.Workspace.Path()) // on error, collecting the files fails too
 	for _, e := range list {
 		name := e.Name()
-		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(r.copy.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
-			e.IsDir() && os.Remove(filepath.Join(r.dir.Path(), name)) == nil { // an empty directory is no loss
+		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(d.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
+			e.IsDir() && os.Remove(filepath.Join(d.Workspace.Path(), name)) == nil { // an empty directory is no loss
 			continue
 		}
 		names = append(names, name)
 	}
-	list, _ = os.ReadDir(r.dir.Inputs()) // on error, the job could not write there either
+	list, _ = os.ReadDir(d.Workspace.Inputs()) // on error, the job could not write there either
 	for _, e := range list {
-		if r.hasNewFile(filepath.Join(r.dir.Inputs(), e.Name())) {
-			names = append(names, filepath.Join(filepath.Base(r.dir.Inputs()), e.Name()))
+		if d.hasNewFile(filepath.Join(d.Workspace.Inputs(), e.Name())) {
+			names = append(names, filepath.Join(filepath.Base(d.Workspace.Inputs()), e.Name()))
 		}
 	}
 	return names
 }
 
 // hasNewFile reports whether a file at or below a path was written since the job started, other than Python's byte code and the like.
-func (r *run) hasNewFile(path string) (found bool) {
-	_ = filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error { // the function returns no error
-		if err == nil && !d.IsDir() && !shipped.IsCache(strings.TrimPrefix(name, filepath.Dir(path))) {
-			info, err := d.Info()
-			found = found || err == nil && info.ModTime().After(r.placed)
+func (d *Copy) hasNewFile(path string) (found bool) {
+	_ = filepath.WalkDir(path, func(name string, e fs.DirEntry, err error) error { // the function returns no error
+		if err == nil && !e.IsDir() && !shipped.IsCache(strings.TrimPrefix(name, filepath.Dir(path))) {
+			info, err := e.Info()
+			found = found || err == nil && info.ModTime().After(d.Placed)
 		}
 		return nil
 	})
@@ -69,17 +69,17 @@ func (r *run) hasNewFile(path string) (found bool) {
 
 // rescueStrays fails a job that wrote files in its workspace but outside its copy of the submitter's directory. It
 // moves those files into the copy, so that they are still saved.
-func (r *run) rescueStrays(c *entropy.Completion) {
-	a, strays := &r.item.Assignment, r.strays()
+func (d *Copy) rescueStrays(c *entropy.Completion) {
+	strays := d.strays()
 	if len(strays) == 0 {
 		return
 	}
-	aside := shipped.AsideDir(numberOr(a.Number, a.JobID)) + "/outside"
+	aside := d.Aside + "/outside"
 	kept := "kept in " + aside
 	for i, name := range strays {
-		to := filepath.Join(r.workdir(), aside, name)
-		if err := r.item.As.Do(func() error {
-			return cmp.Or(os.MkdirAll(filepath.Dir(to), 0o777), os.Rename(filepath.Join(r.dir.Path(), name), to))
+		to := filepath.Join(d.Workspace.Scratch(), aside, name)
+		if err := d.As.Do(func() error {
+			return cmp.Or(os.MkdirAll(filepath.Dir(to), 0o777), os.Rename(filepath.Join(d.Workspace.Path(), name), to))
 		}); err != nil {
 			kept = "not kept: " + err.Error()
 		}
@@ -93,38 +93,38 @@ func failForStrays(c *entropy.Completion, strays []string, where string) {
 		human.Some(strays, 3), where))
 }
 
-func (r *run) batchScript() []byte {
-	script, _ := smallfile.Read(filepath.Join(r.dir.Inputs(), filepath.Base(r.item.Assignment.Spec.Command[0]))) // a job submitted with srun has no script
+func (d *Copy) script() []byte {
+	script, _ := smallfile.Read(filepath.Join(d.Workspace.Inputs(), filepath.Base(d.Script))) // not every job has a script
 	return script
 }
 
 // reportFarStrays reports new files in the parent directory of the workspaces. They may belong to another job, so it
 // leaves them in place, and fails the job only if its script or arguments name them.
-func (r *run) reportFarStrays(c *entropy.Completion) {
-	dir, command := filepath.Dir(r.dir.Path()), r.item.Assignment.Spec.Command
+func (d *Copy) reportFarStrays(c *entropy.Completion) {
+	dir, command := filepath.Dir(d.Workspace.Path()), d.Assignment.Spec.Command
 	list, _ := os.ReadDir(dir) // on error, the job could not write there either
 	var strays []string
 	for _, e := range list {
 		isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero()
-		if !isWorkspace && r.hasNewFile(filepath.Join(dir, e.Name())) {
+		if !isWorkspace && d.hasNewFile(filepath.Join(dir, e.Name())) {
 			strays = append(strays, "../../"+e.Name())
 		}
 	}
 	if len(strays) == 0 {
 		return
 	}
-	text, where := string(r.batchScript())+strings.Join(command, " "), fmt.Sprintf("left in %s on worker %s", dir, r.item.Worker)
+	text, where := string(d.script())+strings.Join(command, " "), fmt.Sprintf("left in %s on worker %s", dir, d.Worker)
 	if slices.ContainsFunc(strays, func(name string) bool { return strings.Contains(text, name) }) {
 		failForStrays(c, strays, where)
 	} else {
-		r.warnOfLoss(c, fmt.Sprintf("%s, outside the shipped directory, changed while the job ran and was not saved (%s)",
+		d.warnOfLoss(c, fmt.Sprintf("%s, outside the shipped directory, changed while the job ran and was not saved (%s)",
 			human.Some(strays, 3), where))
 	}
 }
 
 // warnOfLoss adds a warning to the job's result. It also stores the warning with the job's saved directory, so that
 // jobs that continue from that directory show it too.
-func (r *run) warnOfLoss(c *entropy.Completion, text string) {
+func (d *Copy) warnOfLoss(c *entropy.Completion, text string) {
 	c.Notes = append(c.Notes, cut("warning: "+text))
-	r.copy.Start.Conflicts = append(r.copy.Start.Conflicts, cut(text))
+	d.files.Start.Conflicts = append(d.files.Start.Conflicts, cut(text))
 }

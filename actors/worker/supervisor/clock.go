@@ -1,0 +1,73 @@
+package supervisor
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/deadline"
+)
+
+// runClock measures a run's time and the age of its lease, on the boot clock. It implements jobdir.Clock, and is safe
+// for concurrent use.
+type runClock struct {
+	assignment *entropy.Assignment
+	watch      *deadline.Watch
+	began      time.Duration
+	renewed    atomic.Int64 // time of the last lease renewal, or 0
+	pauses     stopwatch    // how long the run was kept from running
+}
+
+// Pause stops Elapsed and the countdown to the run timeout until resume is called.
+func (c *runClock) Pause() (resume func()) {
+	a := c.assignment
+	c.pauses.start()
+	c.watch.SetTimeout(a.AssignmentID, 0)
+	return func() {
+		if c.pauses.stop(); a.Spec.RunTimeout > 0 {
+			c.watch.SetTimeout(a.AssignmentID, c.began+c.pauses.total()+a.Spec.RunTimeout.D())
+		}
+	}
+}
+
+// Paused returns the total length of the pauses.
+func (c *runClock) Paused() time.Duration { return c.pauses.total() }
+
+// Elapsed returns the time since the start, without the pauses.
+func (c *runClock) Elapsed() time.Duration { return boottime.Now() - c.Paused() - c.began }
+
+// Renewed returns the time of the last lease renewal, or 0.
+func (c *runClock) Renewed() time.Duration { return time.Duration(c.renewed.Load()) }
+
+// Silence returns the time since the last lease renewal, or since the start if there was none.
+func (c *runClock) Silence() time.Duration { return boottime.Now() - max(c.began, c.Renewed()) }
+
+// stopwatch adds up periods on the boot clock. It is safe for concurrent use.
+type stopwatch struct {
+	mu         sync.Mutex
+	running    bool
+	sum, since time.Duration
+}
+
+func (s *stopwatch) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.since = true, boottime.Now()
+}
+
+func (s *stopwatch) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.sum = false, s.sum+boottime.Now()-s.since
+}
+
+func (s *stopwatch) total() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running {
+		return s.sum + boottime.Now() - s.since
+	}
+	return s.sum
+}
