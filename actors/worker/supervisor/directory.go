@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 )
 
@@ -50,7 +51,7 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 			running := r.tree != nil && !r.ended
 			r.mu.Unlock()
 			if running {
-				r.batch.files.writeStderr(line)
+				r.batch.Print(line)
 			}
 		},
 	}, c, log)
@@ -61,7 +62,7 @@ func (r *run) restoreCopy(c *entropy.Completion) (err error) {
 	if !r.item.inCopy() {
 		return nil
 	}
-	r.copy, err = jobdir.Restore(jobdir.Config{Attempt: r.item.attempt(), Source: batchSource(&r.item.Assignment),
+	r.copy, err = jobdir.Restore(jobdir.Config{Attempt: r.item.attempt(), Source: batch.Source(&r.item.Assignment),
 		Workspace: r.dir, Plan: &r.plan, Alias: r.shared, Placed: r.placed}, c)
 	if err != nil && !errors.As(err, new(jobdir.PermanentError)) {
 		return workerFault(err)

@@ -11,10 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
-	"github.com/entropy-fabric/entropy/internal/format/shell"
-	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // This file prepares multi-node jobs in which member 0 starts processes on the others, as mpirun does. Member 0 gets
@@ -53,11 +51,11 @@ func (r *run) makePass() error {
 		if err := pass.Write(r.temp + "/" + passFile); err != nil || a.Rank > 0 {
 			return err
 		}
-		script := "#!/bin/sh\n" + Marker + "=1 exec"
+		setting := Marker + "=1"
 		if a.Spec.Batch != nil {
-			job := r.batchJob()
-			script, argv = "#!/bin/sh\n"+step.EnvDir+"="+shell.Words(job.Dir)+" exec", job.RemoteShell()
+			setting, argv = batch.RemoteShell(r.temp)
 		}
+		script := "#!/bin/sh\n" + setting + " exec"
 		for _, arg := range argv {
 			script += " '" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 		}
@@ -93,7 +91,7 @@ func (r *run) guest() (program, error) {
 // For a batch job it is the number of tasks.
 func slotsOf(a *entropy.Assignment, rank int) int {
 	if b := a.Spec.Batch; b != nil {
-		return max(1, slurm.Repeated(b.Variables["SLURM_TASKS_PER_NODE"], rank))
+		return batch.Tasks(b, rank)
 	}
 	return int(max(1, a.Places[rank].CPUs/entropy.Unit))
 }

@@ -34,9 +34,7 @@ func (r *run) checkGuests(c *entropy.Completion) {
 	}
 	c.Outcome, c.Reason, c.ExitCode, c.Signal = entropy.OutcomeStopped, entropy.ReasonMember, nil, ""
 	c.Message = fmt.Sprintf("member %d at %s was stopped or unreachable while the job needed it", lost, a.Places[lost].Endpoint())
-	if r.batch != nil {
-		r.batch.files.writeStderr("slurmstepd: error: " + c.Message + "\n")
-	}
+	r.batch.PrintError(c.Message)
 }
 
 // absentGuest returns the rank of a member that has unfinished remote commands and does not respond, or 0 if there is none.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
@@ -41,7 +42,7 @@ type run struct {
 	shared string // a symlink to the working directory, with the same path on all members; "" if none
 
 	console *console     // nil unless the job is interactive
-	batch   *batch       // nil unless it is a batch job; set under mu
+	batch   *batch.Job   // nil unless it is a batch job; set under mu
 	copy    *jobdir.Copy // its copy of the submitter's directory; nil unless that copy's state is saved
 
 	tethered bool // its processes must not outlive the supervisor, which holds its directory's lock
@@ -95,7 +96,7 @@ func (r *run) Term(reason entropy.Reason) {
 		r.builder.Term(reason)
 	}
 	if r.batch != nil {
-		writeMarker(r.item.As, r.batch.job.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
+		writeMarker(r.item.As, r.batch.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
 	}
 	if r.tree != nil && r.item.Assignment.Guest() {
 		ledger := r.ledger()
@@ -197,8 +198,8 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case errors.As(err, new(jobdir.PermanentError)):
 		jobdir.Fail(c, err.Error())
 		return
-	case r.batch != nil && r.batch.orphaned():
-		failOrphan(c)
+	case r.batch.Orphaned():
+		batch.FailOrphan(c)
 		return
 	case r.reason != "": // stopped before it began
 		c.Outcome, c.Reason, c.Message = stopped(r.reason), r.reason, ""
@@ -270,7 +271,7 @@ func (r *run) execute(x *spool.Exit) error {
 		r.checkGuests(&x.Completion)
 	}
 	r.console.settle()
-	r.endBatch(&x.Completion)
+	r.batch.End(&x.Completion)
 	unlock()
 	lost := r.endLogs(x, b)
 	if err == nil && r.box != nil {
@@ -317,9 +318,7 @@ func (r *run) spawn(b *slot) error {
 	if err := r.setCredentials(attr); err != nil {
 		return workerFault(err)
 	}
-	if r.batch != nil {
-		r.batch.files.connect(attr)
-	}
+	r.batch.Connect(attr)
 	limits, err := r.limit(b)
 	if err != nil {
 		return workerFault(err)
@@ -332,7 +331,7 @@ func (r *run) spawn(b *slot) error {
 		r.killUnreported(b)
 	}
 	if err != nil {
-		return r.item.As.Do(func() error { return r.denied(notRun(p.path, attr.Dir, err)) })
+		return r.item.As.Do(func() error { return denied(&r.item.As, notRun(p.path, attr.Dir, err)) })
 	}
 	r.console.started()
 	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, session: session,
@@ -367,7 +366,11 @@ func (r *run) program() (program, error) {
 		return r.contain()
 	}
 	if r.batch != nil {
-		return r.batchProgram(spec)
+		argv, env, err := r.batch.Command(r.environment())
+		if err != nil {
+			return program{}, workerFault(err)
+		}
+		return program{argv[0], argv, env}, nil
 	}
 	if p := r.item.Program; p != "" {
 		return program{p, spec.Command, r.environment()}, nil
@@ -512,7 +515,7 @@ func (r *run) environment() []string {
 			env = append(env, v.name+"="+v.value)
 		}
 	}
-	return r.batchEnvironment(r.variables(env))
+	return r.batch.Environment(r.variables(env))
 }
 
 // variables appends the job's own variables and those that Entropy sets. Jobs in containers get them too.

@@ -185,8 +185,8 @@ func (r *run) home() (found string) {
 }
 
 // denied adds a hint to a permission error: the job runs under a different account than the worker.
-func (r *run) denied(err error) error {
-	if as := &r.item.As; as.UID != 0 && errors.Is(err, unix.EACCES) && !errors.As(err, new(*explained)) {
+func denied(as *runas.Account, err error) error {
+	if as.UID != 0 && errors.Is(err, unix.EACCES) && !errors.As(err, new(*explained)) {
 		return fmt.Errorf("%w; jobs on this worker do not run under the worker's account: upload the file with --input, or make it accessible to %s", err, who(as))
 	}
 	return err

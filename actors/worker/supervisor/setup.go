@@ -14,10 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 )
@@ -192,9 +191,8 @@ func (r *run) runSetup(c *entropy.Completion, log *workspace.Log, script, cwd st
 	spec.Command, spec.Cwd, spec.Checkpoint, spec.Console, spec.Nodes = SetupCommand(script), cwd, nil, nil, nil
 	child.item.Program, child.item.Same, child.activated = shellPath, exact.Run{}, r.activated
 	child.item.Assignment.Rank, child.item.Assignment.Members, child.item.Assignment.Places = 0, 0, nil
-	if spec.Batch != nil { // the submitter's HOME and TMPDIR may not be writable here, and installers need them for caches
-		spec.Env = maps.Clone(spec.Env)
-		maps.DeleteFunc(spec.Env, func(name, dir string) bool { return (name == "HOME" || name == "TMPDIR") && !r.mayUse(dir, unix.W_OK) })
+	if spec.Batch != nil {
+		spec.Env = batch.SetupVariables(spec.Env, &r.item.As)
 	}
 	var b *slot
 	if err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.get(); return err }); err != nil {

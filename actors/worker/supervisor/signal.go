@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -69,8 +69,7 @@ func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	var missed bool
 	defer func() { // without mu, because the output file may hang
 		if missed {
-			r.batch.files.writeStderr("slurmstepd: warning: " + unix.SignalName(number) + " reached no task, because no srun is running; " +
-				"for the script or mpirun, use --signal=B:... or scancel --batch\n")
+			r.batch.WarnNoStep(number)
 		}
 	}()
 	r.mu.Lock()
@@ -84,10 +83,10 @@ func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	case how.Handled:
 		targets = receivers(all, number, caughtSignals, time.Since(r.tree.began))
 	case how.Steps && r.batch != nil:
-		targets, sent = slices.DeleteFunc(slices.Collect(maps.Values(all)), func(p process) bool { return !r.batch.job.IsStep(p.pid) }), true
+		targets, sent = slices.DeleteFunc(slices.Collect(maps.Values(all)), func(p process) bool { return !r.batch.IsStep(p.pid) }), true
 		missed = len(targets) == 0 && r.item.Assignment.Rank == 0
-		if number == unix.SIGSTOP && !missed {
-			number = step.StopSignal
+		if !missed {
+			number = batch.StepSignal(number)
 		}
 	}
 	for _, p := range targets {

@@ -1,4 +1,4 @@
-package supervisor
+package batch
 
 import (
 	"errors"
@@ -17,9 +17,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// batchFiles are the standard streams of a batch script. The script writes to its files directly,
+// files are the standard streams of a batch script. The script writes to its files directly,
 // as under Slurm, and the logs get a copy of what is added to them.
-type batchFiles struct {
+type files struct {
 	streams [3]*os.File // stdin, stdout and stderr; nil keeps the default stream
 	merged  bool        // standard error goes where standard output does
 	tails   []*follower
@@ -30,13 +30,14 @@ type follower struct {
 	file   *os.File
 	offset int64
 	to     io.Writer
+	kept   int64 // bytes that the log keeps
 }
 
-// openBatchFiles opens the files of --input, --output and --error. Call it with the job's permissions.
-func (r *run) openBatchFiles(b *slot) (err error) {
-	spec, f := r.item.Assignment.Spec.Batch, &r.batch.files
+// openFiles opens the files of --input, --output and --error. Call it with the job's permissions.
+func (j *Job) openFiles(stdout, stderr io.Writer) (err error) {
+	spec, f := j.Assignment.Spec.Batch, &j.files
 	if spec.Input != "" && spec.Input != os.DevNull {
-		if f.streams[0], err = r.openBatchFile(r.batchFileName(spec.Input), os.O_RDONLY, 0); err != nil {
+		if f.streams[0], err = j.openFile(j.fileName(spec.Input), os.O_RDONLY, 0); err != nil {
 			return err
 		}
 	}
@@ -44,19 +45,19 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 	if !spec.Append {
 		flags |= os.O_TRUNC
 	}
-	f.merged = spec.Error == "" || r.batchFileName(spec.Error) == r.batchFileName(spec.Output)
+	f.merged = spec.Error == "" || j.fileName(spec.Error) == j.fileName(spec.Output)
 	for i, pattern := range []string{spec.Output, spec.Error} {
-		name := r.batchFileName(pattern)
+		name := j.fileName(pattern)
 		if i == 1 && f.merged || isDevice(name) {
 			continue
 		}
-		if err := r.keepOldOutput(pattern, b.err.w); err != nil {
+		if err := j.keepOldOutput(pattern, stderr); err != nil {
 			return err
 		}
-		mask, differs := r.batchUmask()
+		mask, differs := j.umask()
 		_, absent := os.Lstat(name)
 		_ = os.MkdirAll(filepath.Dir(name), 0o777&^mask) // opening the file reports a more useful error
-		file, err := r.openBatchFile(name, flags, 0o666&^mask)
+		file, err := j.openFile(name, flags, 0o666&^mask)
 		if err != nil {
 			return err
 		}
@@ -64,13 +65,31 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 			_ = file.Chmod(0o666 &^ mask) // the worker's umask may be stricter
 		}
 		end, _ := file.Seek(0, io.SeekEnd) // cannot fail for a regular file
-		f.streams[i+1], f.tails = file, append(f.tails, &follower{file, end, []*pipe{b.out, b.err}[i].w})
-		if err := os.Symlink(name, slurm.OutputLinks(r.batch.job.Dir)[i]); err != nil {
+		f.streams[i+1], f.tails = file, append(f.tails, &follower{file, end, []io.Writer{stdout, stderr}[i], j.MaxLog})
+		if err := os.Symlink(name, slurm.OutputLinks(j.steps.Dir)[i]); err != nil {
 			return err
 		}
 	}
-	for _, text := range r.copy.Warnings() {
-		f.writeStderr("entropy: warning: " + text + "\n")
+	for _, text := range j.Warnings {
+		j.Print("entropy: warning: " + text + "\n")
+	}
+	return nil
+}
+
+// keepOldOutput renames an existing output file so that it is not overwritten. It does so only on the job's first
+// start, and only if the file's name contains the job's number. Such a file must come from a job with the same number
+// on another cluster. Call it with the job's permissions.
+func (j *Job) keepOldOutput(pattern string, log io.Writer) error {
+	a, name := j.Assignment, j.fileName(pattern)
+	if a.Restarts > 0 || a.Spec.Batch.Append || !slurm.NamesOneJob(pattern, a.Spec.Array != nil) {
+		return nil
+	}
+	note, err := slurm.KeepOld(name)
+	if err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "%v", err)
+	}
+	if note != "" {
+		fmt.Fprintf(log, "[entropy: %s]\n", note)
 	}
 	return nil
 }
@@ -80,26 +99,26 @@ func isDevice(name string) bool {
 	return strings.HasPrefix(name, "/proc/") || strings.HasPrefix(name, "/dev/") && !strings.HasPrefix(name, "/dev/shm/")
 }
 
-func (r *run) batchFileName(pattern string) string {
-	name := slurm.FileName(pattern, func(name string) string { return r.batch.variables[name] })
+func (j *Job) fileName(pattern string) string {
+	name := slurm.FileName(pattern, func(name string) string { return j.variables[name] })
 	if filepath.IsAbs(name) {
 		return filepath.Clean(name)
 	}
-	return filepath.Join(r.workdir(), name)
+	return filepath.Join(j.Workdir, name)
 }
 
-// openBatchFile opens a regular file. Its errors count as the job's fault, not the worker's.
-func (r *run) openBatchFile(name string, flags int, perm fs.FileMode) (*os.File, error) {
+// openFile opens a regular file. Its errors count as the job's fault, not the worker's.
+func (j *Job) openFile(name string, flags int, perm fs.FileMode) (*os.File, error) {
 	f, err := os.OpenFile(name, flags&^os.O_TRUNC|unix.O_NONBLOCK|unix.O_NOCTTY, perm)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file cannot be used: %v", r.denied(err))
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file cannot be used: %v", j.Denied(err))
 	}
 	info, err := f.Stat()
 	switch {
 	case err != nil:
 	case !info.Mode().IsRegular():
 		err = errors.New("it is not a regular file")
-	case !r.item.As.Worker() && !reachable(f, info):
+	case !j.As.Worker() && !reachable(f, info):
 		err = fs.ErrPermission
 	case flags&os.O_TRUNC != 0:
 		err = f.Truncate(0)
@@ -122,8 +141,12 @@ func reachable(f *os.File, info fs.FileInfo) bool {
 	return err == nil && os.SameFile(named, info)
 }
 
-// connect sets the open batch files as the standard streams of the process that is about to start.
-func (f *batchFiles) connect(attr *syscall.ProcAttr) {
+// Connect sets the job's files as the standard streams of the process that is about to start.
+func (j *Job) Connect(attr *syscall.ProcAttr) {
+	if j == nil {
+		return
+	}
+	f := &j.files
 	for i, file := range f.streams {
 		if file != nil {
 			attr.Files[i] = file.Fd()
@@ -135,7 +158,7 @@ func (f *batchFiles) connect(attr *syscall.ProcAttr) {
 }
 
 // follow copies new output from the files to the logs.
-func (f *batchFiles) follow() {
+func (f *files) follow() {
 	for _, t := range f.tails {
 		info, err := t.file.Stat()
 		if err != nil {
@@ -144,8 +167,8 @@ func (f *batchFiles) follow() {
 		if info.Size() < t.offset { // the file was truncated
 			t.offset = 0
 		}
-		if gap := info.Size() - t.offset - 2*DefaultMaxLog; gap > 0 { // the log keeps only its start and its end
-			t.copy(DefaultMaxLog)
+		if gap := info.Size() - t.offset - 2*t.kept; gap > 0 { // the log keeps only its start and its end
+			t.copy(t.kept)
 			fmt.Fprintf(t.to, "\n[%d bytes are only in the output file]\n", gap)
 			t.offset += gap
 		}
@@ -158,8 +181,12 @@ func (t *follower) copy(size int64) {
 	t.offset += n
 }
 
-// writeStderr appends a line to the job's standard error file.
-func (f *batchFiles) writeStderr(line string) {
+// Print appends a line, which must end with a newline, to the job's standard error file.
+func (j *Job) Print(line string) {
+	if j == nil {
+		return
+	}
+	f := &j.files
 	file := f.streams[2]
 	if f.merged {
 		file = f.streams[1]
@@ -169,9 +196,12 @@ func (f *batchFiles) writeStderr(line string) {
 	}
 }
 
+// PrintError reports in the job's standard error file why the job was stopped, in Slurm's format.
+func (j *Job) PrintError(message string) { j.Print("slurmstepd: error: " + message + "\n") }
+
 // close copies the remaining output to the logs and flushes the output files, because a job must not succeed if they
 // are incomplete.
-func (f *batchFiles) close() (err error) {
+func (f *files) close() (err error) {
 	f.follow()
 	for _, t := range f.tails {
 		err = errors.Join(err, t.file.Sync())

@@ -1,0 +1,94 @@
+package batch
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// Source describes where the files come from when a batch job runs in a copy of the submitter's directory.
+func Source(a *entropy.Assignment) jobdir.Source {
+	b := a.Spec.Batch
+	s := jobdir.Source{Dir: b.Dir, Host: b.Variables["SLURM_SUBMIT_HOST"], Script: a.Spec.Command[0], Aside: shipped.AsideDir(numberOr(a.Number, a.JobID))}
+	if origin := b.Variables[shipped.OriginVariable]; origin != "" {
+		s.OldPaths = strings.Split(origin, "\n")
+	}
+	s.Staged.Contains = func(name string) bool { return slurm.ResultDepth(name) > 0 }
+	for _, d := range shipped.Dependencies(&a.Spec) {
+		s.Staged.Dirs = append(s.Staged.Dirs, d.Into)
+	}
+	if len(s.Staged.Dirs) > 0 {
+		s.Staged.Root = slurm.ResultRoot(s.Staged.Dirs[0])
+	}
+	return s
+}
+
+// mergeResults moves the files that the job's dependencies wrote into its copy of the directory. It is needed only with
+// an older control plane; otherwise jobdir.Restore has already placed the files.
+func (j *Job) mergeResults(c *entropy.Completion) error {
+	root, err := os.OpenRoot(j.Workdir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, d := range j.Assignment.Spec.After {
+		skip := slurm.ResultDepth(d.Into)
+		if skip == 0 {
+			continue
+		}
+		err := fs.WalkDir(root.FS(), d.Into, func(name string, e fs.DirEntry, err error) error {
+			if parts := strings.SplitN(name, "/", skip+1); err == nil && !e.IsDir() && len(parts) > skip {
+				if err := errors.Join(root.MkdirAll(filepath.Dir(parts[skip]), 0o777), root.Rename(name, parts[skip])); err != nil {
+					c.Notes = append(c.Notes, cut(fmt.Sprintf("the result %s of job %s is not in the working directory: %v", parts[skip], d.Job, err)))
+				}
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a job without results has no directory
+			return err
+		}
+		if err := root.RemoveAll(d.Into); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteReplacedDir adds a note to the job's output if its directory was replaced after submission.
+func (j *Job) noteReplacedDir() {
+	old := &j.Assignment.Spec.Batch.Dir
+	if j.InCopy || old.Inode == 0 {
+		return
+	}
+	var here entropy.Directory
+	err := j.As.Do(func() (err error) { here, err = dirid.Of(old.Path); return err })
+	if err == nil && !dirid.Same(old, &here) {
+		j.Print(fmt.Sprintf("entropy: %s was replaced after the job was submitted; the job runs in the new directory\n", old.Path))
+	}
+}
+
+var errOrphaned = errors.New("its working directory was deleted with the attempt of the job that it belonged to, so its files are lost; " +
+	"let that job wait for this one, or use sbatch --ship")
+
+// Orphaned reports whether the run's working directory belonged to another job's attempt, and was removed when that
+// attempt ended.
+func (j *Job) Orphaned() bool {
+	return j != nil && j.enclosing != "" && errors.Is(unix.Access(j.enclosing, unix.F_OK), fs.ErrNotExist)
+}
+
+// FailOrphan fails a run whose working directory was deleted along with another job's workspace. The failure is
+// permanent, because a retry would not find the directory either.
+func FailOrphan(c *entropy.Completion) {
+	jobdir.Fail(c, errOrphaned.Error())
+}

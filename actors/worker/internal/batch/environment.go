@@ -1,0 +1,134 @@
+package batch
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/propagate"
+)
+
+// Environment turns the environment of an ordinary run into that of a batch job. It overwrites list.
+func (j *Job) Environment(list []string) []string {
+	if j == nil {
+		return list
+	}
+	env, given := make(map[string]string, len(list)+32), j.Assignment.Spec.Env
+	for _, entry := range list {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	for _, name := range []string{"RANK", "LOCAL_RANK", "NODE_RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT"} { // they would be wrong for srun's tasks
+		if _, own := given[name]; !own {
+			delete(env, name)
+		}
+	}
+	for _, v := range j.mpiVariables() {
+		env[v.name] = cmp.Or(env[v.name], v.value)
+	}
+	maps.Copy(env, j.variables)
+	// These internal variables are hidden from the job.
+	for _, name := range []string{propagate.Umask, propagate.Stack, dirid.ParentsVariable,
+		shipped.DeclinedVariable, shipped.TimeVariable, shipped.OriginVariable} {
+		delete(env, name)
+	}
+	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]
+	if !mayUse(j.As, env["TMPDIR"], unix.W_OK) {
+		env["TMPDIR"] = j.Temp
+	}
+	path := j.steps.Bin() + ":" + env["PATH"]
+	if j.InCopy { // the submitter's paths may not exist here
+		path += ":" + j.Path
+	}
+	if !mayUse(j.As, env["HOME"], 0) || j.InCopy && !mayUse(j.As, env["HOME"], unix.W_OK) {
+		env["HOME"] = j.Home()
+	}
+	env["PATH"], env["PWD"], env[step.EnvDir] = path, j.steps.Workdir, j.steps.Dir
+	if j.login {
+		env["ENTROPY_BASH_ENV"], env["BASH_ENV"] = env["BASH_ENV"], j.steps.Dir+"/"+loginFile
+	}
+	list = list[:0]
+	for name, value := range env {
+		list = append(list, name+"="+value)
+	}
+	return list
+}
+
+// SetupVariables returns a batch job's variables for its setup. It omits the submitter's HOME and TMPDIR if they are not
+// writable here, because installers need them for caches.
+func SetupVariables(env map[string]string, as *runas.Account) map[string]string {
+	env = maps.Clone(env)
+	maps.DeleteFunc(env, func(name, dir string) bool {
+		return (name == "HOME" || name == "TMPDIR") && !mayUse(as, dir, unix.W_OK)
+	})
+	return env
+}
+
+// mayUse reports whether an account can enter a directory, and has the given access to it.
+func mayUse(as *runas.Account, dir string, access uint32) bool {
+	return filepath.IsAbs(dir) && as.Do(func() error { return as.Access(dir+"/", access|unix.X_OK) }) == nil
+}
+
+// slurmVariables returns the variables that Slurm gives a batch script.
+func (j *Job) slurmVariables() map[string]string {
+	a, b := j.Assignment, j.Assignment.Spec.Batch
+	names, cpus := make([]string, len(j.steps.Nodes)), make([]int, len(j.steps.Nodes))
+	for i, n := range j.steps.Nodes {
+		names[i], cpus[i] = n.Name, n.CPUs
+	}
+	id, list, count := numberOr(a.Number, a.JobID), slurm.CompressHosts(names), strconv.Itoa(len(names))
+	v := map[string]string{"SLURM_JOB_ID": id, "SLURM_JOBID": id, "SLURM_JOB_NAME": a.Spec.Name, "SLURM_JOB_USER": b.User,
+		"SLURM_JOB_UID": strconv.Itoa(cmp.Or(j.As.UID, os.Getuid())), "SLURM_JOB_GID": strconv.Itoa(cmp.Or(j.As.GID, os.Getgid())),
+		"SLURM_JOB_PARTITION": cmp.Or(a.Spec.Queue, entropy.DefaultQueue), "SLURM_CLUSTER_NAME": "entropy",
+		"SLURM_JOB_NODELIST": list, "SLURM_NODELIST": list, "SLURM_JOB_NUM_NODES": count, "SLURM_NNODES": count, "SLURMD_NODENAME": names[j.steps.Rank],
+		"SLURM_CPUS_ON_NODE": strconv.Itoa(cpus[j.steps.Rank]), "SLURM_JOB_CPUS_PER_NODE": slurm.Repeats(cpus),
+		"SLURM_NODEID": "0", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_PRIO_PROCESS": "0"}
+	maps.Copy(v, b.Variables)
+	tasks := max(1, slurm.Repeated(v["SLURM_TASKS_PER_NODE"], 0)) // a retry or a clone may have other resources than sbatch asked for
+	if v["SLURM_CPUS_PER_TASK"] != "" && a.Spec.Resources[entropy.ResourceCPU] > 0 {
+		v["SLURM_CPUS_PER_TASK"] = strconv.Itoa(max(1, cpus[0]/tasks))
+	}
+	if size := a.Spec.Resources[entropy.ResourceMemory] / entropy.Unit >> 20; v["SLURM_MEM_PER_NODE"] != "" && size > 0 {
+		v["SLURM_MEM_PER_NODE"] = strconv.FormatInt(int64(size), 10)
+	}
+	if below, err := filepath.Rel(b.Dir.Path, v["SLURM_SUBMIT_DIR"]); j.steps.Copy && err == nil && filepath.IsLocal(below) {
+		v["SLURM_SUBMIT_DIR"] = filepath.Join(j.steps.Workdir, below)
+	}
+	if m := a.Spec.Array; m != nil {
+		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = numberOr(m.Number, m.Of), strconv.Itoa(m.Index)
+	} else if index, retried := a.Spec.Env[entropy.EnvIndex]; retried { // a retried array member is no longer part of the array
+		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = id, index
+	}
+	if number := slurm.RetriedArray(&a.Spec); number != "" {
+		v[slurm.ArrayJobID] = number
+	}
+	if a.Restarts > 0 {
+		v["SLURM_RESTART_COUNT"] = strconv.Itoa(a.Restarts)
+	}
+	if len(a.GPUs) > 0 {
+		indexes := make([]string, len(a.GPUs))
+		for i, g := range a.GPUs {
+			indexes[i] = strconv.Itoa(g.Index)
+		}
+		v["SLURM_JOB_GPUS"], v["SLURM_GPUS_ON_NODE"] = strings.Join(indexes, ","), strconv.Itoa(len(indexes))
+	}
+	return v
+}
+
+func numberOr(number uint64, id entropy.JobID) string {
+	if number == 0 {
+		return string(id)
+	}
+	return strconv.FormatUint(number, 10)
+}
