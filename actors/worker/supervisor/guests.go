@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
@@ -43,12 +44,12 @@ func (r *run) makePass() error {
 			return err
 		}
 	}
+	r.remotes = &remotes{guest.Pass{Rank: a.Rank, Key: r.item.Key, Places: a.Places}, rsh.LedgerOf(r.temp + "/" + passFile)}
 	return r.item.As.Do(func() error {
-		if err := os.MkdirAll(string(r.ledger()), 0o700); err != nil {
+		if err := os.MkdirAll(string(r.remotes.ledger), 0o700); err != nil {
 			return err
 		}
-		pass := guest.Pass{Rank: a.Rank, Key: r.item.Key, Places: a.Places}
-		if err := pass.Write(r.temp + "/" + passFile); err != nil || a.Rank > 0 {
+		if err := r.remotes.pass.Write(r.temp + "/" + passFile); err != nil || a.Rank > 0 {
 			return err
 		}
 		setting := Marker + "=1"

@@ -39,7 +39,8 @@ type run struct {
 
 	clock runClock
 
-	shared string // a symlink to the working directory, with the same path on all members; "" if none
+	shared  string   // a symlink to the working directory, with the same path on all members; "" if none
+	remotes *remotes // nil unless member 0 starts the processes of the others
 
 	console *console     // nil unless the job is interactive
 	batch   *batch.Job   // nil unless it is a batch job; set under mu
@@ -99,7 +100,7 @@ func (r *run) Term(reason entropy.Reason) {
 		writeMarker(r.item.As, r.batch.MarkEnding) // if this fails, srun's tasks get SIGTERM twice
 	}
 	if r.tree != nil && r.item.Assignment.Guest() {
-		ledger := r.ledger()
+		ledger := r.remotes.ledger
 		writeMarker(r.item.As, func() error { ledger.MarkStopping(); return nil }) // if this fails, the guest relies on the signal alone
 	}
 	if r.tree != nil {
@@ -268,7 +269,9 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	if err == nil {
 		err = r.wait(&x.Completion)
-		r.checkGuests(&x.Completion)
+		if r.remotes.check(&x.Completion) {
+			r.batch.PrintError(x.Completion.Message)
+		}
 	}
 	r.console.settle()
 	r.batch.End(&x.Completion)
