@@ -9,11 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// Of returns the name of a batch job's lock, normally its ID. Jobs with --dependency=singleton and the same name share
+// Of returns the name of a job's lock, normally its ID. Jobs with --dependency=singleton and the same name share
 // a lock, and so do the members of an array that runs one at a time.
 func Of(id entropy.JobID, s *entropy.JobSpec) string {
 	switch {
-	case slurm.IsSingleton(s.Batch.Variables):
+	case s.Batch != nil && slurm.IsSingleton(s.Batch.Variables):
 		return fmt.Sprintf("%q %q %q", s.Tenant, s.Batch.User, s.Name)
 	case s.Array != nil && s.Array.MaxRunning == 1:
 		return string(s.Array.Of)
