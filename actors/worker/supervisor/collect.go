@@ -28,7 +28,8 @@ func (r *run) collect(x *spool.Exit) {
 	if len(spec.Artifacts) == 0 && !r.item.inCopy() && (r.untouched || r.dir.NoArtifacts()) {
 		return
 	}
-	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed, Written: r.item.inCopy()}
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts,
+		Placed: r.placed, Written: r.item.inCopy()}
 	if spec.HasInputs() {
 		w.Inputs = r.dir.Inputs()
 	}
