@@ -1,12 +1,12 @@
 // Package invariant checks simulated histories against the invariants of the
-// specification. The simulator and the harness feed a [Checker] the same facts:
-// each event as it becomes durable, each answer of the control plane, and each
-// execution on a worker.
+// specification. The simulator, the harness and the worker's tests feed a [Checker]
+// the same facts: each event as it becomes durable, each answer of the control plane,
+// and each execution on a worker.
 //
 // The checker keeps its own model of jobs and assignments, which shares no code with
 // the state machines, and compares it with a replay of the events by the real Apply.
 //
-// It has no clock. Invariants about time (liveness, lease duration, clock steps) and
+// It has no clock. Most invariants about time (liveness, lease duration, clock steps) and
 // about the inside of a control plane are checked by the simulator and the harness
 // themselves, which observe these in different ways.
 package invariant
@@ -38,4 +38,6 @@ const (
 	incarnationRises  = "L-5"
 	spoolFirst        = "W-4"
 	keyExclusive      = "H-9"
+
+	noIdleSlot = "idle slot" // not in the specification; see Checker.Busy
 )

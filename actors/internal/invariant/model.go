@@ -2,6 +2,7 @@ package invariant
 
 import (
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -54,8 +55,9 @@ type Worker struct {
 	Incarnation uint64
 	Fold        *entropy.Worker // the journal's events, replayed by the real Apply
 
-	version uint64
-	granted bool // it has received a job that may start without an ACK
+	version   uint64
+	idleSince time.Time // since when it has had a free slot beside a pending job; see Checker.Busy
+	granted   bool      // it has received a job that may start without an ACK
 }
 
 // Job returns the model of a job, and adds an empty one if the ID is new.

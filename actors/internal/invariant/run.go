@@ -2,6 +2,7 @@ package invariant
 
 import (
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -45,6 +46,7 @@ func (k *Checker) Started(r *Run, slots int) {
 		}
 	}
 	k.alone(r)
+	k.Worker(r.Worker).idleSince = time.Time{}
 	k.runs = append(k.runs, r)
 	if w := k.Worker(m.Worker); w.granted {
 		k.runsFit(w.Fold)
