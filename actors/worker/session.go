@@ -380,6 +380,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	s.work.Go(func() { s.forwardDirectives(reply.Directives) })
 	s.followSetups(ctx, held, reply.Proceed)
 	s.repeatAcks(held)
+	s.n.slots.noteHeartbeat()
 	if len(held) > 0 {
 		s.work.Go(s.n.updateActors)
 	}

@@ -23,6 +23,8 @@ type slots struct {
 	had     map[entropy.AssignmentID][]entropy.GPUShare // GPUs of recently ended assignments
 	gone    chan struct{}                               // closed on the next release; nil unless awaitGPUs is waiting
 
+	reported chan struct{} // closed after the next heartbeat; nil unless awaitReattach has returned it
+
 	ahead  ahead
 	grants grants
 }
@@ -47,6 +49,7 @@ type holding struct {
 
 	unanswered *entropy.Assignment // set while the outcome of its ACK is unknown; see slots.suspend
 	repeated   bool                // its ACK had to be repeated, and a repeated ACK does not renew the lease
+	successor  int                 // the latest attempt that has waited for this one; see awaitReattach
 }
 
 func newHolding(a *entropy.Assignment, now time.Duration) *holding {
