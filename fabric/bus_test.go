@@ -23,7 +23,7 @@ import (
 
 // runBusControl opens and runs a control plane until the function that it returns is
 // called.
-func runBusControl(t *testing.T, cfg fabric.ControlConfig) (c *fabric.Control, stop func()) {
+func runBusControl(t testing.TB, cfg fabric.ControlConfig) (c *fabric.Control, stop func()) {
 	t.Helper()
 	cfg.Listen, cfg.Logger, cfg.Gossip.Off = cmp.Or(cfg.Listen, "127.0.0.1:0"), cmp.Or(cfg.Logger, testLogger()), true
 	c, err := fabric.OpenControl(t.Context(), cfg)

@@ -17,7 +17,7 @@ import (
 )
 
 // byTest returns a context with the principal that requests actions in these tests.
-func byTest(t *testing.T) context.Context {
+func byTest(t testing.TB) context.Context {
 	return entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
 }
 

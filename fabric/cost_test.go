@@ -23,8 +23,31 @@ const (
 	allocsOfAJob = 550 // the race detector adds about 100
 )
 
-// The cost of a job stays within the budget above.
-func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' allocations would be counted
+func TestCostOfAJob(t *testing.T) {
+	t.Parallel()
+	if events, _ := startNoops(t)(300); events != eventsOfAJob {
+		t.Errorf("a job costs %.3f events, want %d", events, eventsOfAJob)
+	}
+}
+
+// BenchmarkCostOfAJob runs 1,000 jobs per iteration, and fails if they allocate too much.
+func BenchmarkCostOfAJob(b *testing.B) {
+	work := startNoops(b)
+	work(300) // warm up
+	var sum float64
+	for b.Loop() {
+		_, allocs := work(1000)
+		sum += allocs
+	}
+	allocs := sum / float64(b.N)
+	if b.ReportMetric(allocs, "allocs/job"); allocs > allocsOfAJob {
+		b.Errorf("a job costs %.0f allocations, at most %d are allowed", allocs, allocsOfAJob)
+	}
+}
+
+// startNoops starts a control plane and a worker. It returns a function that runs n no-op jobs and returns the cost of
+// one. The allocations are those of the whole process.
+func startNoops(t testing.TB) func(n int) (events, allocs float64) {
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	w, err := fabric.OpenWorker(t.Context(), fabric.WorkerConfig{DataDir: filepath.Join(t.TempDir(), "w"), Control: c, Name: "w", Slots: 500, Logger: testLogger(),
 		Handlers: map[string]worker.Handler{"noop": func(context.Context, *worker.Run) (any, error) { return nil, nil }}})
@@ -34,12 +57,12 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
-	defer func() {
+	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-	}()
+	})
 	done := int64(0)
 	status := func() entropy.Status {
 		s, err := c.Service().Status(t.Context())
@@ -48,7 +71,7 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 		}
 		return s
 	}
-	work := func(n int) (events, allocs float64) {
+	return func(n int) (events, allocs float64) {
 		before := status()
 		var a, b runtime.MemStats
 		runtime.ReadMemStats(&a)
@@ -83,17 +106,11 @@ func TestCostOfAJob(t *testing.T) { // not parallel, because other tests' alloca
 		t.Logf("%.0f of %d grants came back", returned, n)
 		return (all - 2*returned) / float64(n), float64(b.Mallocs-a.Mallocs) / (float64(n) + returned)
 	}
-	work(300) // warm up
-	events, allocs := work(1000)
-	t.Logf("a job costs %.2f events and %.0f allocations", events, allocs)
-	if events != eventsOfAJob || allocs > allocsOfAJob {
-		t.Errorf("a job costs %.3f events and %.0f allocations; allowed are %d and %d", events, allocs, eventsOfAJob, allocsOfAJob)
-	}
 }
 
 // countJobEvents counts the job events after the given sequence number, and those in which a worker gave back a job
 // without starting it. It skips other events, such as an executor's announcement, which may come at any time.
-func countJobEvents(t *testing.T, c *fabric.Control, after uint64) (all, returned float64) {
+func countJobEvents(t testing.TB, c *fabric.Control, after uint64) (all, returned float64) {
 	t.Helper()
 	for f := (entropy.EventFilter{}); ; {
 		page, err := c.Service().Events(t.Context(), f)
