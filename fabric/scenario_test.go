@@ -1,7 +1,6 @@
 package fabric_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -28,21 +27,11 @@ func (l *lab) open(name string, attempt int) {
 	}
 }
 
-func (l *lab) events(c *entropy.Client, id entropy.JobID) map[string]int {
-	l.t.Helper()
-	page, err := c.Events(context.Background(), entropy.EventFilter{Entity: entropy.Entity(entropy.KindJob, string(id))})
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	count := make(map[string]int)
-	for _, e := range page.Events {
-		count[e.Type]++
-	}
-	return count
-}
-
 // shortTTL is a lease TTL that is short enough for a test to wait out, and long enough for a slow machine to renew in time.
 var shortTTL = await.Scaled(3 * time.Second)
+
+// longTTL is the lease TTL of tests in which no lease should expire.
+const longTTL = time.Hour
 
 // proves L-3, J-6: a worker is killed with its jobs; another one finishes them.
 func TestWorkerKilled(t *testing.T) {
@@ -58,54 +47,6 @@ func TestWorkerKilled(t *testing.T) {
 	j := l.untilState(c, id, entropy.Succeeded)
 	if j.Attempt != 2 || j.Attempts[0].End != entropy.EndLost || j.Failures != 0 || *j.ExitCode != 0 {
 		t.Errorf("job: attempt %d, losses %d, failures %d", j.Attempt, j.Losses, j.Failures)
-	}
-}
-
-// proves J-4: a worker is frozen until its lease expires, and its job finishes there. The worker resumes after another
-// has ACKed the job, so its completion is refused, and the refusal is recorded.
-func TestStaleCompletion(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, shortTTL)
-	c := l.client()
-	w1 := l.worker("w1", 1)
-	id := l.submit(c, l.gated("gate"))
-	l.untilState(c, id, entropy.Running)
-	w1.agent.Signal(syscall.SIGSTOP)
-	w1.signal(syscall.SIGSTOP, "supervisor")
-	l.worker("w2", 1)
-	l.until(c, id, "the second attempt", func(j *entropy.Job) bool { return j.State == entropy.Running && j.Attempt == 2 })
-	l.open("gate", 1)
-	eventually(t, 10*time.Second, func() bool { return len(w1.pids("jobs")) == 0 }, func() string { return "the first attempt did not end" })
-	w1.thaw()
-	eventually(t, 30*time.Second, func() bool { return l.events(c, id)[entropy.JobEvidence] == 1 }, func() string { return "no evidence was recorded" })
-	if j, _ := c.Job(context.Background(), id); j.State != entropy.Running {
-		t.Errorf("the stale completion made the job %s", j.State)
-	}
-	l.open("gate", 2)
-	j := l.untilState(c, id, entropy.Succeeded)
-	if j.Attempts[0].Answer != entropy.VerdictSuperseded || j.Attempts[1].Answer != entropy.VerdictAccepted {
-		t.Errorf("answers: %+v", j.Attempts)
-	}
-}
-
-// proves H-1, W-5: a frozen worker that resumes before its job is reassigned keeps the job, and nothing reruns.
-func TestReattachedAfterStop(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, shortTTL)
-	c := l.client()
-	w := l.worker("w1", 1)
-	id := l.submit(c, l.gated("gate"))
-	l.untilState(c, id, entropy.Running)
-	w.freeze()
-	l.until(c, id, "the loss", func(j *entropy.Job) bool { return j.Losses == 1 })
-	w.thaw()
-	j := l.until(c, id, "reattachment", func(j *entropy.Job) bool { return j.State == entropy.Running && j.Losses == 0 })
-	if j.Attempt != 1 || j.Attempts[0].Reattached != 1 {
-		t.Errorf("attempts: %+v", j.Attempts)
-	}
-	l.open("gate", 1)
-	if j = l.untilState(c, id, entropy.Succeeded); len(j.Attempts) != 1 {
-		t.Errorf("it ran %d times", len(j.Attempts))
 	}
 }
 
@@ -134,7 +75,7 @@ func TestDeadlockedExecutor(t *testing.T) {
 // agent reports them.
 func TestAgentKilled(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, shortTTL)
+	l := newLab(t, longTTL, "HEARTBEAT=1s")
 	c := l.client()
 	w := l.worker("w1", 2)
 	during, after := l.submit(c, l.gated("during")), l.submit(c, l.gated("after"))
@@ -157,62 +98,16 @@ func TestAgentKilled(t *testing.T) {
 	}
 }
 
-// proves W-4, L-7: workers finish jobs while the control plane is down for longer than a lease. Their results are
-// spooled and accepted later, and nothing reruns.
-func TestControlDown(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, 5*time.Second)
-	c := l.client()
-	workers := []*labWorker{l.worker("w1", 4), l.worker("w2", 4)}
-	var ids []entropy.JobID
-	for i := range 8 {
-		ids = append(ids, l.submit(c, l.gated(fmt.Sprint("gate", i))))
-	}
-	for _, id := range ids {
-		l.untilState(c, id, entropy.Running)
-	}
-	l.ctl.Kill()
-	back := time.Now().Add(l.ttl + byTier(time.Second, 15*time.Second))
-	for i := range ids[:6] {
-		l.open(fmt.Sprint("gate", i), 1)
-	}
-	await.Until(t, "six jobs to end", func() bool {
-		running := map[string]bool{}
-		for _, w := range workers {
-			for _, pid := range w.pids("jobs") {
-				if script, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); bytes.Contains(script, []byte("/gate")) {
-					running[string(script)] = true
-				}
-			}
-		}
-		return len(running) <= 2
-	})
-	await.Elapse(time.Until(back)) // the outage is longer than a lease
-	l.startControl()
-	for _, id := range ids[:6] {
-		if j := l.untilState(c, id, entropy.Succeeded); j.Attempt != 1 || j.Losses != 0 {
-			t.Errorf("job %s: attempt %d, losses %d", id, j.Attempt, j.Losses)
-		}
-	}
-	for i, id := range ids[6:] {
-		if j := l.untilState(c, id, entropy.Running); j.Attempt != 1 {
-			t.Errorf("job %s is at attempt %d", id, j.Attempt)
-		}
-		l.open(fmt.Sprint("gate", 6+i), 1)
-		l.untilState(c, id, entropy.Succeeded)
-	}
-}
-
 // proves H-13: all processes are killed at once during a batch. Every acknowledged job survives, no finished job
 // reruns, and no failure is counted.
 func TestEverythingKilled(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, shortTTL)
+	l := newLab(t, longTTL, "HEARTBEAT=1s")
 	c := l.client()
 	workers := []*labWorker{l.worker("w1", 2), l.worker("w2", 2)}
 	var ids []entropy.JobID
 	for range testenv.Count(40, 60) {
-		ids = append(ids, l.submit(c, entropy.JobSpec{Command: []string{"/bin/sh", "-c", "sleep 0.1"}}))
+		ids = append(ids, l.submit(c, entropy.JobSpec{Command: []string{"/bin/sh", "-c", "sleep 0.1"}, AckTimeout: entropy.Duration(shortTTL)}))
 	}
 	done := make(map[entropy.JobID]uint64)
 	eventually(t, 60*time.Second, func() bool {

@@ -12,18 +12,12 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
-// attaching is a fake control plane that accepts attachments: small logs and artifacts that a worker sends inside a
+// attaching is a control plane that counts attachments: small logs and artifacts that a worker sends inside a
 // job's completion instead of uploading them. If the reject field is set, it supplies the reply to them instead.
 type attaching struct {
 	*fabric
 	reject func() (entropy.Verdict, error) // if nil, attachments are stored
 	got    int                             // number of attachments received; guarded by mu
-}
-
-func (f *attaching) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
-	reg, err := f.fabric.Register(ctx, r)
-	reg.Attachments = true
-	return reg, err
 }
 
 func (f *attaching) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
@@ -35,13 +29,6 @@ func (f *attaching) Complete(ctx context.Context, r entropy.CompleteRequest) ([]
 			verdict, err := f.reject()
 			return []entropy.CompletionReply{{AssignmentID: c.AssignmentID, Verdict: verdict}}[:min(1, len(verdict))], err
 		}
-		f.do(func() {
-			id := string(c.AssignmentID)
-			f.logs[id+"/stdout"], f.logs[id+"/stderr"] = c.Attached.Stdout, c.Attached.Stderr
-			for i, content := range c.Attached.Files {
-				f.staged[id+"/"+c.Artifacts[i].SHA256] = content
-			}
-		})
 	}
 	return f.fabric.Complete(ctx, r)
 }
@@ -65,14 +52,14 @@ func TestAttachments(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := &attaching{fabric: newFabric(t), reject: c.reject}
-			startNode(t, Config{Service: f, Exec: true})
+			f.startNode(Config{Service: f, Exec: true})
 			spec := script(fmt.Sprintf(`yes line | head -n %d; printf '\377' >&2; echo x > r; : > empty; exit %d`, c.lines, c.exit))
 			spec.Artifacts = []string{"r", "empty"}
 			j := f.submit("a", spec)
 			f.awaitDone(t, j)
 			f.do(func() {
-				if string(f.logs["a/stdout"]) != strings.Repeat("line\n", c.lines) || string(f.logs["a/stderr"]) != "\xff" {
-					t.Errorf("stdout has %d bytes, and stderr is %q", len(f.logs["a/stdout"]), f.logs["a/stderr"])
+				if f.output(j, "stdout") != strings.Repeat("line\n", c.lines) || f.output(j, "stderr") != "\xff" {
+					t.Errorf("stdout has %d bytes, and stderr is %q", len(f.output(j, "stdout")), f.output(j, "stderr"))
 				}
 				if *j.completion.ExitCode != c.exit || len(j.completion.Artifacts) != 2 || len(j.completion.Notes) > 0 || f.got != c.attached {
 					t.Errorf("%d attachments, and the completion is %+v", f.got, j.completion)
@@ -115,7 +102,7 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	}
 }
 
-// downgraded is a fake control plane that offers job prefetching (ClaimRequest.Ahead) at the first registration only.
+// downgraded is a control plane that offers job prefetching (ClaimRequest.Ahead) at the first registration only.
 // It rejects every request to prefetch, as an older release would.
 type downgraded struct{ *fabric }
 
@@ -133,10 +120,15 @@ func (f downgraded) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.
 }
 
 func TestWorkerFollowsAnOlderControlPlane(t *testing.T) {
-	t.Parallel()
-	f := newFabric(t)
-	startNode(t, Config{Service: downgraded{f}, Exec: true, Slots: 1})
-	f.awaitDone(t, f.submit("a", script("true")), f.submit("b", script("true")))
+	virtually(t, func(t *testing.T, f *fabric) {
+		f.noGrants = true
+		as := f.submitMany("a", 4, sleep(time.Millisecond))
+		n := f.startNode(Config{Service: downgraded{f}, Handlers: sleepers, Slots: 1})
+		f.awaitDone(t, as...)
+		if pass(time.Second); n.Stats().Incarnation != 2 {
+			t.Errorf("the worker did not register again: %+v", n.Stats())
+		}
+	})
 }
 
 // lingering is an executor whose gatherExits sends its delay argument on a channel, and then blocks until it is canceled.

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
-// BenchmarkNoop measures the worker's overhead per job, using an in-memory control plane.
+// BenchmarkNoop measures the overhead per job of a worker and a control plane whose journal is in memory.
 func BenchmarkNoop(b *testing.B) {
 	noop := func(context.Context, *Run) (any, error) { return nil, nil }
 	benchmark(b, Config{Slots: 4000, Handlers: map[string]Handler{"noop": noop}}, entropy.JobSpec{Handler: "noop"})
@@ -21,23 +23,27 @@ func BenchmarkTrue(b *testing.B) {
 }
 
 func benchmark(b *testing.B, conf Config, spec entropy.JobSpec) {
-	f := newMemoryFabric()
-	f.interval = time.Second
-	conf.DataDir, conf.Name, conf.Service = b.TempDir(), "w", f
+	sys, err := actors.Start(b.Context(), actors.Config{Journal: memjournal.Open(memjournal.New()), Store: memjournal.NewFiles()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer sys.Close()
+	conf.DataDir, conf.Name, conf.KeyHash = b.TempDir(), "w", keyHash("w")
+	conf.Service = entropy.AsWorker(sys, entropy.Principal{Role: entropy.RoleWorker, Name: "w"})
 	n, err := New(conf)
 	if err != nil {
 		b.Fatal(err)
 	}
-	js := make([]*fakeJob, b.N)
-	for i := range js {
-		js[i] = f.submit(fmt.Sprint("a", i), spec)
+	for i := range b.N {
+		if results, err := sys.Submit(b.Context(), []entropy.Submission{{ID: entropy.JobID(fmt.Sprint("a", i)), Spec: spec}}); err != nil || results[0].Error != nil {
+			b.Fatal(results, err)
+		}
 	}
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
 	b.ResetTimer()
 	go func() { done <- n.Run(ctx) }()
-	f.await(b, "all jobs", func() bool { return n.counters.delivered.Load() >= int64(b.N)-int64(conf.Slots) })
-	f.awaitDone(b, js...)
+	await.Until(b, "all jobs", func() bool { return n.Stats().Delivered >= int64(b.N) })
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
 	b.StopTimer()
 	cancel()

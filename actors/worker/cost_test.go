@@ -10,17 +10,18 @@ import (
 
 // proves W-2: a single job needs one claim, one ACK and one completion.
 func TestCallsOfAJob(t *testing.T) {
-	t.Parallel()
-	f := newFabric(t)
-	startNode(t, Config{Service: f, Handlers: map[string]Handler{"noop": func(context.Context, *Run) (any, error) { return nil, nil }}})
-	const jobs = 20
-	for i := range jobs {
-		f.awaitDone(t, f.submit(fmt.Sprint("a", i), entropy.JobSpec{Handler: "noop"}))
-	}
-	f.do(func() {
-		if f.calls["ack"] != jobs || f.calls["complete"] != jobs || f.calls["claim"] > jobs+1 {
-			t.Errorf("%d jobs took %v", jobs, f.calls)
+	virtually(t, func(t *testing.T, f *fabric) {
+		f.noGrants = true
+		f.startNode(Config{Handlers: map[string]Handler{"noop": func(context.Context, *Run) (any, error) { return nil, nil }}})
+		const jobs = 20
+		for i := range jobs {
+			f.awaitDone(t, f.submit(fmt.Sprint("a", i), entropy.JobSpec{Handler: "noop"}))
 		}
+		f.do(func() {
+			if f.calls["ack"] != jobs || f.calls["complete"] != jobs || f.calls["claim"] > jobs+1 {
+				t.Errorf("%d jobs took %v", jobs, f.calls)
+			}
+		})
 	})
 }
 

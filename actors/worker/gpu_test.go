@@ -19,6 +19,11 @@ func gpu(index int, amount entropy.Amount) entropy.GPUShare {
 	return entropy.GPUShare{Index: index, Amount: amount}
 }
 
+// submitWith submits a job whose first assignment has the given GPUs, whether or not they are free.
+func (f *fabric) submitWith(id string, spec entropy.JobSpec, gpus ...entropy.GPUShare) *attempt {
+	return f.submitEdited(id, spec, func(a *entropy.Assignment) { a.GPUs = gpus })
+}
+
 // proves J-9: an assignment takes its GPUs only when they are free on the worker. A whole GPU goes to one attempt, and
 // fractional shares add up to at most one GPU.
 func TestGPUsAreNotShared(t *testing.T) {
@@ -63,23 +68,23 @@ func TestJobSeesItsGPUs(t *testing.T) {
 	f := newFabric(t)
 	dir := t.TempDir()
 	started, gate := filepath.Join(dir, "started"), filepath.Join(dir, "gate")
-	startNode(t, Config{Service: f, Exec: true})
+	f.startNode(Config{Service: f, Exec: true})
 	spec := script(`echo $CUDA_VISIBLE_DEVICES; echo > ` + started + `; while [ ! -e ` + gate + ` ]; do sleep 0.01; done`)
 	spec.Env = map[string]string{"CUDA_VISIBLE_DEVICES": "7"}
 	first := f.submitWith("a", spec, gpu(3, entropy.Unit), gpu(5, entropy.Unit))
 	awaitLine(t, started)
-	f.do(func() { f.ackTimeout = 50 * time.Millisecond })
-	second := f.submitWith("b", script("true"), gpu(5, entropy.Unit))
+	impatient, patient := script("true"), script("true")
+	impatient.AckTimeout, patient.AckTimeout = entropy.Duration(50*time.Millisecond), entropy.Duration(time.Hour)
+	second := f.submitWith("b", impatient, gpu(5, entropy.Unit))
 	f.await(t, "the second to be given back", func() bool { return second.refusal != nil && second.refusal.Transient })
-	f.do(func() { f.ackTimeout = time.Minute })
-	third := f.submitWith("c", script("true"), gpu(5, entropy.Unit))
-	f.await(t, "the third to be claimed", func() bool { return f.byID["c"] != nil })
+	third := f.submitWith("c", patient, gpu(5, entropy.Unit))
+	f.await(t, "the third to be claimed", func() bool { return third.id != "" })
 	if err := os.WriteFile(gate, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	f.awaitDone(t, first, third)
 	f.do(func() {
-		if got := string(f.logs["a/stdout"]); got != "3,5\n" {
+		if got := f.output(first, "stdout"); got != "3,5\n" {
 			t.Errorf("CUDA_VISIBLE_DEVICES is %q", got)
 		}
 	})
@@ -102,7 +107,7 @@ func TestConfiguredResources(t *testing.T) {
 	}
 }
 
-// inventoried is a fake control plane that records the GPUs of the latest registration. If old is set, it does not
+// inventoried is a control plane that records the GPUs of the latest registration. If old is set, it does not
 // support device inventories.
 type inventoried struct {
 	*fabric
@@ -154,7 +159,7 @@ func TestGPUsComeAndGo(t *testing.T) {
 	set(gpuA, gpuB)
 	dir := t.TempDir()
 	started, gate := filepath.Join(dir, "started"), filepath.Join(dir, "gate")
-	startNode(t, Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
+	f.startNode(Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
 	share := func(uuid string) entropy.GPUShare { return entropy.GPUShare{UUID: uuid, Amount: entropy.Unit} }
 	running := f.submitWith("running", script(`echo $ENTROPY_GPU_UUIDS; echo > `+started+`; while [ ! -e `+gate+` ]; do sleep 0.01; done`), share("GPU-a"))
 	awaitLine(t, started)
@@ -177,12 +182,12 @@ func TestGPUsComeAndGo(t *testing.T) {
 	}
 	f.awaitDone(t, running)
 	f.do(func() {
-		for id, want := range map[string]string{"running/stdout": "GPU-a\n", "other/stdout": "[]\n", "again/stdout": "1\n"} {
-			if got := string(f.logs[id]); got != want {
-				t.Errorf("%s is %q, want %q", id, got, want)
+		for j, want := range map[*attempt]string{running: "GPU-a\n", other: "[]\n", again: "1\n"} {
+			if got := f.output(j, "stdout"); got != want {
+				t.Errorf("%s printed %q, want %q", j.job, got, want)
 			}
 		}
-		if got := string(f.logs["other/stderr"]); !strings.Contains(got, "--gpus 1") {
+		if got := f.output(other, "stderr"); !strings.Contains(got, "--gpus 1") {
 			t.Errorf("the job that named a GPU and asked for none was told %q", got)
 		}
 		if notes := strings.Join(broken.completion.Notes, "\n"); !strings.Contains(notes, "GPU 1 (NVIDIA H100 PCIe) of the worker is faulty: nvidia-smi reports: GPU is lost") {
@@ -199,11 +204,11 @@ func TestOldControlPlaneCountsGPUs(t *testing.T) {
 	f := &inventoried{fabric: newFabric(t), old: true}
 	finder, set := fakedGPUs(t)
 	set(strings.Replace(gpuA, "[N/A], 0", "[N/A], 7", 1), gpuB)
-	startNode(t, Config{Service: f, Exec: true, devices: finder})
+	f.startNode(Config{Service: f, Exec: true, devices: finder})
 	j := f.submitWith("a", script("echo $CUDA_VISIBLE_DEVICES"), gpu(0, entropy.Unit))
 	f.awaitDone(t, j)
 	f.do(func() {
-		if got := string(f.logs["a/stdout"]); got != "1\n" || f.count != entropy.Unit {
+		if got := f.output(j, "stdout"); got != "1\n" || f.count != entropy.Unit {
 			t.Errorf("%s GPUs were told, and the first is %q", f.count, got)
 		}
 	})
@@ -229,14 +234,14 @@ func TestGPUOccupiedByOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	use("23900", "900")
-	startNode(t, Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
+	f.startNode(Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
 	occupied(75, 0)
 	started := filepath.Join(t.TempDir(), "started")
 	job := f.submitWith("job", script("echo >"+started+"; exec sleep 600"), entropy.GPUShare{UUID: "GPU-b", Amount: entropy.Unit})
 	awaitLine(t, started)
 	use("7000", "80000")
 	occupied(25, 0)
-	f.stop("job", entropy.ReasonCancel)
+	f.cancel(job)
 	f.awaitDone(t, job)
 }
 

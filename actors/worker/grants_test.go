@@ -2,9 +2,9 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -16,37 +16,78 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// granting is a fake control plane that hands out grants: assignments that a worker may start without an ACK. It
-// answers the first claim with the grants a, b and c, which share one slot. Each job logs its start, and runs until the
-// test calls openGate.
+// granting is a control plane that answers a worker's first claim with the grants a, b and c, which share one slot. A
+// grant is an assignment that may start without an ACK. The scheduler makes grants only after a run of short jobs, so
+// these are written to the journal, where the claim finds them. Each job logs its start, and runs until the test calls
+// openGate.
 type granting struct {
 	*fabric
-	dir    string
-	grants []entropy.Assignment
-	reply  func() error // runs before each reply to the first claim; an error simulates a lost reply
-	obeyed uint64       // version of the directives that the worker has applied; guarded by mu
+	dir      string
+	spec     entropy.JobSpec
+	grants   []*attempt
+	reply    func() error // runs before each reply to the first claim; an error simulates a lost reply
+	recalled bool         // a poll has delivered the recall; guarded by mu
+	obeyed   bool         // the worker has applied the recall; guarded by mu
 }
 
-func newGranting(f *fabric, dir string, handlers bool) *granting {
-	g := &granting{fabric: f, dir: dir, reply: func() error { return nil }}
-	for _, id := range []entropy.AssignmentID{"a", "b", "c"} {
-		spec := script(fmt.Sprintf(`echo %s >>%s/starts; until [ -e %[2]s/gate ]; do sleep 0.01; done`, id, dir))
-		if handlers {
-			spec = entropy.JobSpec{Handler: "gated"}
-		}
-		f.byID[id] = &fakeJob{job: entropy.JobID("job-" + id), id: id, granted: true}
-		g.grants = append(g.grants, entropy.Assignment{JobID: f.byID[id].job, AssignmentID: id, Attempt: 1, Spec: spec,
-			TTL: entropy.Duration(time.Hour), AckTimeout: entropy.Duration(time.Hour), Grant: entropy.Grant{Pool: 1, Slots: 1}})
+// newGranting grants Go handlers in virtual time, and otherwise commands.
+func newGranting(f *fabric) *granting {
+	g := &granting{fabric: f, dir: f.t.TempDir(), spec: entropy.JobSpec{Handler: "gated"}, reply: func() error { return nil }}
+	for _, id := range []entropy.JobID{"a", "b", "c"} {
+		f.upcoming[id] = &attempt{job: id}
+		g.grants = append(g.grants, f.upcoming[id])
+	}
+	if !f.virtual {
+		g.spec = script(fmt.Sprintf(`echo $ENTROPY_ASSIGNMENT_ID >>%s/starts; until [ -e %[1]s/gate ]; do sleep 0.01; done`, g.dir))
+		startWithin(time.Hour, g.grants...)
 	}
 	return g
 }
 
+// startWithin changes the time within which the worker must start grants.
+func startWithin(d time.Duration, grants ...*attempt) {
+	for _, a := range grants {
+		a.edit = func(a *entropy.Assignment) { a.AckTimeout = entropy.Duration(d) }
+	}
+}
+
+// grant commits a new job together with its grant.
+func (g *granting) grant(ctx context.Context, id entropy.JobID, ttl time.Duration) error {
+	j := &entropy.Job{ID: id}
+	change := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(id)), Before: j}
+	for _, cmd := range []entropy.JobCommand{
+		entropy.Submit{Spec: g.spec},
+		entropy.Assign{AssignmentID: entropy.AssignmentID(id), WorkerID: "w", Incarnation: 1, ClaimSeq: 1, TTL: ttl, Grant: entropy.Grant{Pool: 1, Slots: 1}},
+	} {
+		d, err := j.Decide(cmd, time.Now())
+		if err != nil {
+			return err
+		}
+		if j, err = j.Next(d.Events); err != nil {
+			return err
+		}
+		for _, e := range d.Events {
+			event, err := e.Envelope()
+			if err != nil {
+				return err
+			}
+			change.Events, change.State = append(change.Events, event), j
+		}
+	}
+	_, err := g.conf.Journal.Append(ctx, change)
+	return err
+}
+
 func (g *granting) config() Config {
-	return Config{DataDir: g.dir + "/state", Name: "w", Service: g, Slots: 2, Exec: true, Handlers: map[string]Handler{"gated": g.gated}}
+	return Config{DataDir: g.dir + "/state", Name: "w", Service: g, Slots: 2, Exec: !g.virtual, Handlers: map[string]Handler{"gated": g.gated}}
 }
 
 func (g *granting) gated(ctx context.Context, r *Run) (any, error) {
-	err := os.WriteFile(g.dir+"/starts", []byte(strings.Join(append(g.starts(), string(r.AssignmentID)), "\n")), 0o600)
+	log, err := os.OpenFile(g.dir+"/starts", os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err == nil {
+		_, err = fmt.Fprintln(log, r.AssignmentID)
+		err = errors.Join(err, log.Close())
+	}
 	for err == nil && unix.Access(g.dir+"/gate", unix.F_OK) != nil {
 		err = retry.Sleep(ctx, 10*time.Millisecond)
 	}
@@ -56,49 +97,59 @@ func (g *granting) gated(ctx context.Context, r *Run) (any, error) {
 func (g *granting) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
 	reg, err := g.fabric.Register(ctx, r)
 	reg.Grants, reg.Rests = true, false
+	for _, a := range g.grants {
+		if err == nil && reg.Incarnation == 1 {
+			err = g.grant(ctx, a.job, reg.LeaseTTL.D())
+		}
+	}
 	return reg, err
 }
 
 func (g *granting) Claim(ctx context.Context, c entropy.ClaimRequest) (entropy.ClaimReply, error) {
-	switch {
-	case c.Grants && c.Incarnation == 1 && c.ClaimSeq == 1:
-		return entropy.ClaimReply{Assignments: slices.Clone(g.grants)}, g.reply()
-	case c.Wait == 0:
-		return entropy.ClaimReply{}, nil
+	reply, err := g.fabric.Claim(ctx, c)
+	if err == nil && c.Incarnation == 1 && c.ClaimSeq == 1 {
+		err = g.reply()
 	}
-	return g.fabric.Claim(ctx, c)
+	return reply, err
 }
 
 func (g *granting) Directives(ctx context.Context, q entropy.DirectivesRequest) (entropy.Directives, error) {
-	g.do(func() { g.obeyed = q.Known })
+	g.do(func() { g.obeyed = g.recalled })
 	d, err := g.fabric.Directives(ctx, q)
-	d.Recall = min(d.Version, 1)
+	g.do(func() { g.recalled = g.recalled || d.Recall > 0 })
 	return d, err
 }
 
 func (g *granting) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.HeartbeatReply, error) {
 	reply, err := g.fabric.Heartbeat(ctx, h)
-	reply.Directives.Recall = min(reply.Directives.Version, 1)
 	reply.Directives.Version = 0 // only the poll learns the version, because it finishes the recall before it reports that
 	return reply, err
 }
 
-// recall tells the worker to give back the jobs of its first claim that it has not started. It waits until the worker
-// has applied that directive.
+// recall holds the last job, so that the worker must give back the grants that it has not started. It waits until the
+// worker has applied that directive.
 func (g *granting) recall(t *testing.T) {
-	g.do(func() { g.version++ })
-	g.await(t, "the recall", func() bool { return g.obeyed == g.version })
+	held := make(chan struct{})
+	t.Cleanup(func() { <-held })
+	go func() { // the call blocks until the grant is back
+		defer close(held)
+		if _, err := g.sys.Hold(t.Context(), "c", entropy.Operation{ID: "hold"}); err != nil && t.Context().Err() == nil {
+			t.Error(err)
+		}
+	}()
+	g.await(t, "the recall", func() bool { return g.obeyed })
 }
 
+// starts returns the grants that have started. It omits later assignments of their jobs, which have longer IDs.
 func (g *granting) starts() []string {
 	b, _ := os.ReadFile(g.dir + "/starts")
-	return strings.Fields(string(b))
+	return slices.DeleteFunc(strings.Fields(string(b)), func(id string) bool { return len(id) > 1 })
 }
 
 // start starts a worker, and waits until it runs the first job and has reported that.
 func (g *granting) start(t *testing.T) *running {
-	n := startNode(t, g.config())
-	g.await(t, "the report of the start", func() bool { return g.byID["a"].acked })
+	n := g.startNode(g.config())
+	g.await(t, "the report of the start", func() bool { return g.grants[0].acked })
 	eventually(t, "the start", func() bool { return len(g.starts()) > 0 })
 	return n
 }
@@ -115,8 +166,7 @@ func (g *granting) finish(t *testing.T, most int) {
 	t.Helper()
 	g.openGate(t)
 	var completed []string
-	for _, a := range g.grants {
-		j := g.byID[a.AssignmentID]
+	for _, j := range g.grants {
 		g.awaitDone(t, j)
 		g.do(func() {
 			if j.refusal == nil {
@@ -140,19 +190,20 @@ func TestGrantStartsOrReturns(t *testing.T) {
 		"late answer": grantsArriveLate,
 		"stopped":     stopWithGrants,
 	} {
-		for kind, handlers := range map[string]bool{"commands": false, "handlers": true} {
-			t.Run(name+"/"+kind, func(t *testing.T) {
-				t.Parallel()
-				scenario(t, newGranting(newFabric(t), t.TempDir(), handlers))
-			})
-		}
+		t.Run(name+"/handlers", func(t *testing.T) {
+			virtually(t, func(t *testing.T, f *fabric) { scenario(t, newGranting(f)) })
+		})
+		t.Run(name+"/commands", func(t *testing.T) {
+			t.Parallel()
+			scenario(t, newGranting(newFabric(t)))
+		})
 	}
 }
 
 func recallOvertakesGrants(t *testing.T, g *granting) {
 	claimed, recalled := make(chan struct{}, 1), make(chan struct{})
 	g.reply = func() error { retry.Wake(claimed); <-recalled; return nil }
-	startNode(t, g.config())
+	g.startNode(g.config())
 	<-claimed // recall after the registration, whose reply would otherwise have the new version without the recall
 	g.recall(t)
 	close(recalled)
@@ -162,9 +213,7 @@ func recallOvertakesGrants(t *testing.T, g *granting) {
 // grantsArriveLate drops the replies to a claim until the deadline for starting its jobs has passed. No job may start,
 // because the deadline counts from the first try of the claim, not from the try that is answered.
 func grantsArriveLate(t *testing.T, g *granting) {
-	for i := range g.grants {
-		g.grants[i].AckTimeout = entropy.Duration(2 * time.Second) // leaves under 1 s after the worker's safety margin
-	}
+	startWithin(2*time.Second, g.grants...) // leaves under 1 s after the worker's safety margin
 	var first time.Time
 	g.reply = func() error {
 		if first.IsZero() {
@@ -175,7 +224,7 @@ func grantsArriveLate(t *testing.T, g *granting) {
 		}
 		return nil
 	}
-	startNode(t, g.config())
+	g.startNode(g.config())
 	g.finish(t, 0)
 }
 
@@ -184,12 +233,12 @@ func grantsArriveLate(t *testing.T, g *granting) {
 func stopWithGrants(t *testing.T, g *granting) {
 	n, stopped := g.start(t), make(chan error)
 	go func() { stopped <- n.stop() }()
-	g.awaitDone(t, g.byID["b"], g.byID["c"])
+	g.awaitDone(t, g.grants[1:]...)
 	g.openGate(t)
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
 	}
-	startNode(t, g.config())
+	g.startNode(g.config())
 	g.await(t, "the next agent", func() bool { return g.incarnation > 1 })
 	g.finish(t, 1)
 }
@@ -198,8 +247,8 @@ func stopWithGrants(t *testing.T, g *granting) {
 // that had already started is not given back.
 func TestGrantsOfAKilledSupervisor(t *testing.T) {
 	t.Parallel()
-	g := newGranting(newFabric(t), t.TempDir(), false)
-	g.grants[1].AckTimeout, g.grants[2].AckTimeout = entropy.Duration(2*time.Second), entropy.Duration(2*time.Second)
+	g := newGranting(newFabric(t))
+	startWithin(2*time.Second, g.grants[1:]...)
 	g.start(t)
 	if err := unix.Kill(supervisorPID(t, g.dir+"/state"), unix.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -207,40 +256,25 @@ func TestGrantsOfAKilledSupervisor(t *testing.T) {
 	g.finish(t, 1)
 }
 
-// grantedAgent is a worker process that takes grants until it is killed.
-func grantedAgent(dir string) {
-	n, err := New(newGranting(newMemoryFabric(), dir, false).config())
-	if err == nil {
-		// Disable polling. A poll would give the queued jobs back to this process's fake if the kill came a second late.
-		n.slots.grants.opened = nil
-		err = n.Run(context.Background())
-	}
-	fmt.Fprintln(os.Stderr, err)
-	os.Exit(1)
-}
-
 // proves W-8, L-5: after an agent is killed, the next agent adopts the job that is running. A queued job that the new
 // agent does not list when it registers never starts.
 func TestGrantsOfAKilledAgent(t *testing.T) {
 	t.Parallel()
-	g := newGranting(newFabric(t), t.TempDir(), false)
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "granted-agent", g.dir)
-	cmd.Stderr = os.Stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	g := newGranting(newFabric(t))
+	kill := startAgent(t, g, g.dir+"/state", "")
 	awaitLine(t, g.dir+"/starts")
-	_ = cmd.Process.Kill()
-	_ = cmd.Wait()
+	kill()
 
-	g.incarnation = 1
-	startNode(t, g.config())
-	g.await(t, "a heartbeat with the running job", func() bool { return len(g.lastHeld) == 1 })
+	g.do(func() { g.lastHeld = nil })
+	g.startNode(g.config())
+	g.await(t, "a heartbeat with the running job", func() bool {
+		return slices.ContainsFunc(g.lastHeld, func(h entropy.Held) bool { return h.AssignmentID == "a" })
+	})
 	g.openGate(t)
-	g.awaitDone(t, g.byID["a"])
+	g.awaitDone(t, g.grants[0])
 	g.awaitDone(t, g.submit("later", script("true")))
 	g.finish(t, 1)
-	if c := g.byID["a"].completion; c == nil || c.Outcome != entropy.OutcomeSucceeded {
+	if c := g.grants[0].completion; c == nil || c.Outcome != entropy.OutcomeSucceeded {
 		t.Errorf("the running job ended with %+v", c)
 	}
 }

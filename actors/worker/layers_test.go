@@ -22,8 +22,8 @@ func (f *fabric) storeProject() *entropy.Tree {
 		files = append(files, entropy.Input{Path: fmt.Sprint("d/", i), SHA256: digest([]byte("old")), Size: 3})
 	}
 	m.AddInputs(files)
-	f.do(func() { f.blobs[files[0].SHA256], f.blobs[digest(m.Encode())] = []byte("old"), m.Encode() })
-	return &entropy.Tree{Path: "in", SHA256: digest(m.Encode()), Files: len(files)}
+	f.putBlob([]byte("old"))
+	return &entropy.Tree{Path: "in", SHA256: f.putBlob(m.Encode()), Files: len(files), Size: 3 * mountFiles}
 }
 
 func (f *fabric) mustSucceed(t *testing.T, id string, spec entropy.JobSpec) *entropy.Completion {
@@ -42,7 +42,7 @@ func TestJobsCannotChangeCachedTrees(t *testing.T) {
 				testenv.Root(t, "run jobs under their own accounts")
 			}
 			f := newFabric(t)
-			startNode(t, Config{Service: f, Exec: true, RunAs: runAs})
+			f.startNode(Config{Exec: true, RunAs: runAs})
 			spec := script(`set -e; test "$(cat d/1 d/2 d/3 in/d/1 $ENTROPY_INPUT_DIR/in/d/1)" = oldoldoldoldold; test ! -x d/3
 				echo new > d/1; rm d/2; chmod +x d/3; echo new > in/d/1; echo new > $ENTROPY_INPUT_DIR/in/d/1; mv d e
 				echo made > made; ln made $ENTROPY_ARTIFACT_DIR/linked; ln -s $ENTROPY_INPUT_DIR/in/d/5 input`)
@@ -62,7 +62,7 @@ func TestRootMountsLargeTrees(t *testing.T) {
 		testenv.Missing(t, "root may not mount file systems here")
 	}
 	f := newFabric(t)
-	startNode(t, Config{Service: f, Exec: true, RunAs: RunAsJob})
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
 	spec := script(`test "$(stat -f -c %T .)" = overlayfs && test -O d/1`)
 	spec.Project = f.storeProject()
 	id := f.mustSucceed(t, "mounted", spec).AssignmentID
@@ -74,7 +74,7 @@ func TestRootMountsLargeTrees(t *testing.T) {
 func TestTenantsCannotReadEachOthersEnvironments(t *testing.T) {
 	testenv.Root(t, "run jobs under their own accounts")
 	f := newFabric(t)
-	startNode(t, Config{Service: f, Exec: true, RunAs: RunAsJob})
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
 	as := func(tenant, command string) entropy.JobSpec {
 		spec := script(command)
 		spec.Tenant, spec.Setup = tenant, &entropy.Setup{Command: `umask 077; id -u > $ENTROPY_ENV_DIR/builder`}
@@ -92,7 +92,7 @@ func TestTheAllowlistCoversSetups(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFabric(t)
-	startNode(t, Config{Service: f, Exec: true, Allow: list})
+	f.startNode(Config{Exec: true, Allow: list})
 	j := f.submit("setup", entropy.JobSpec{Command: []string{"/bin/true"}, Setup: &entropy.Setup{Command: "true"}})
 	if f.await(t, "the refusal", func() bool { return j.refusal != nil }); !strings.Contains(j.refusal.Message, "setup cannot run") {
 		t.Errorf("refused with %q", j.refusal.Message)
@@ -101,7 +101,7 @@ func TestTheAllowlistCoversSetups(t *testing.T) {
 
 func TestArtifactsOfAMountedProject(t *testing.T) {
 	f := newFabric(t)
-	startNode(t, Config{Service: f, Exec: true})
+	f.startNode(Config{Exec: true})
 	for id, c := range map[string]struct {
 		command, glob string
 		want          int

@@ -82,21 +82,21 @@ func TestPacerHistorySurvivesRestarts(t *testing.T) {
 
 // proves J-13: a Go handler is told when to save, and its saves are measured.
 func TestHandlerIsAskedToSave(t *testing.T) {
-	t.Parallel()
-	f := newFabric(t)
-	startNode(t, Config{Service: f, Handlers: map[string]Handler{"save": func(ctx context.Context, r *Run) (any, error) {
-		select {
-		case <-r.SaveRequests():
-			r.Saved()
-		case <-ctx.Done():
-		}
-		return r.h.pacer.schedule(r.AssignmentID).Saves, nil
-	}}})
-	j := f.submit("a", entropy.JobSpec{Handler: "save", Checkpoint: &entropy.CheckpointPolicy{Interval: entropy.Duration(time.Millisecond)}})
-	f.awaitDone(t, j)
-	f.do(func() {
-		if saves := string(j.completion.Result); saves == "" || saves == "0" {
-			t.Errorf("no save was measured: %+v", j.completion)
-		}
+	virtually(t, func(t *testing.T, f *fabric) {
+		f.startNode(Config{Handlers: map[string]Handler{"save": func(ctx context.Context, r *Run) (any, error) {
+			select {
+			case <-r.SaveRequests():
+				r.Saved()
+			case <-ctx.Done():
+			}
+			return r.h.pacer.schedule(r.AssignmentID).Saves, nil
+		}}})
+		j := f.submit("a", entropy.JobSpec{Handler: "save", Checkpoint: &entropy.CheckpointPolicy{Interval: entropy.Duration(time.Minute)}})
+		f.awaitDone(t, j)
+		f.do(func() {
+			if saves := string(j.completion.Result); saves == "" || saves == "0" {
+				t.Errorf("no save was measured: %+v", j.completion)
+			}
+		})
 	})
 }

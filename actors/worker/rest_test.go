@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
-// waking is a fake control plane with two ways to make an idle worker resume polling: it can answer a waiting claim
+// waking is a control plane with two ways to make an idle worker resume polling: it can answer a waiting claim
 // early, and it can report pending tunnels in a heartbeat reply.
 type waking struct {
 	*fabric
@@ -38,33 +37,35 @@ func TestRestsUntilWoken(t *testing.T) {
 		"the end of the claim": func(w *waking) { w.withdraw <- struct{}{} },
 		"a heartbeat":          func(w *waking) { w.tunnels.Store(true) },
 	} {
-		f := &waking{fabric: newFabric(t), withdraw: make(chan struct{}, 1)}
-		startNode(t, Config{Service: f, Handlers: map[string]Handler{"h": func(context.Context, *Run) (any, error) { return 0, nil }}})
-		f.await(t, "two heartbeats without a poll", func() bool { return f.beats >= 2 && f.calls["directives"] == 0 })
-		wake(f)
-		f.await(t, "a poll after "+name, func() bool { return f.calls["directives"] > 0 })
+		t.Run(name, func(t *testing.T) {
+			virtually(t, func(t *testing.T, f *fabric) {
+				w := &waking{fabric: f, withdraw: make(chan struct{}, 1)}
+				f.startNode(Config{Service: w, Handlers: sleepers})
+				f.await(t, "two heartbeats without a poll", func() bool { return f.beats >= 2 && f.calls["directives"] == 0 })
+				wake(w)
+				f.await(t, "a poll", func() bool { return f.calls["directives"] > 0 })
+			})
+		})
 	}
 }
 
 // An idle worker resumes polling for directives when it gets a job, so a cancel does not have to wait for a heartbeat.
 func TestCancelAfterARest(t *testing.T) {
-	t.Parallel()
-	f := newFabric(t)
-	f.ttl, f.interval = 3*time.Hour, time.Hour
-	begun := make(chan bool, 1)
-	startNode(t, Config{Service: f, Handlers: map[string]Handler{"h": func(ctx context.Context, _ *Run) (any, error) {
-		begun <- true
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}}})
-	f.await(t, "the only heartbeat", func() bool { return f.beats == 1 })
-	j := f.submit("a", entropy.JobSpec{Handler: "h"})
-	await.Value(t, "the job's start", begun)
-	f.await(t, "a poll", func() bool { return f.calls["directives"] == 1 })
-	f.stop("other", entropy.ReasonCancel)
-	f.await(t, "the next poll", func() bool { return f.calls["directives"] >= 2 })
-	f.stop("a", entropy.ReasonCancel)
-	f.awaitDone(t, j)
+	virtually(t, func(t *testing.T, f *fabric) {
+		f.startSleeper("w", 2)
+		pass(time.Second)
+		as := f.submitMany("a", 2, sleep(time.Hour))
+		for _, a := range as { // the second needs another poll
+			pass(time.Second)
+			f.cancel(a)
+			f.wantStopped(t, a, entropy.ReasonCancel)
+		}
+		f.do(func() {
+			if f.beats != 1 {
+				t.Errorf("the cancels waited for heartbeat %d", f.beats)
+			}
+		})
+	})
 }
 
 func TestHeartbeatsFallTogetherAndNeverLate(t *testing.T) {

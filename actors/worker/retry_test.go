@@ -35,19 +35,21 @@ func TestOutputWaitsOrIsNoted(t *testing.T) {
 		"permanent": {entropy.Errorf(entropy.CodeTooLarge, "no such size"), "", "standard output was not stored completely: no such size"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			f := &failingLogs{fabric: newFabric(t), err: c.err}
-			f.left.Store(6)
-			startNode(t, Config{Service: f, Handlers: map[string]Handler{"say": func(_ context.Context, r *Run) (any, error) {
-				_, err := r.Stdout().Write([]byte("hello"))
-				return nil, err
-			}}})
-			j := f.submit("a", entropy.JobSpec{Handler: "say"})
-			f.awaitDone(t, j)
-			f.do(func() {
-				if got := j.completion; got.Outcome != entropy.OutcomeSucceeded || string(f.logs["a/stdout"]) != c.output || strings.Join(got.Notes, "") != c.note {
-					t.Errorf("output %q, completion %+v", f.logs["a/stdout"], got)
-				}
+			virtually(t, func(t *testing.T, f *fabric) {
+				f.noAttachments = true
+				service := &failingLogs{fabric: f, err: c.err}
+				service.left.Store(6)
+				f.startNode(Config{Service: service, Handlers: map[string]Handler{"say": func(_ context.Context, r *Run) (any, error) {
+					_, err := r.Stdout().Write([]byte("hello"))
+					return nil, err
+				}}})
+				j := f.submit("a", entropy.JobSpec{Handler: "say"})
+				f.awaitDone(t, j)
+				f.do(func() {
+					if got := j.completion; got.Outcome != entropy.OutcomeSucceeded || f.output(j, "stdout") != c.output || strings.Join(got.Notes, "") != c.note {
+						t.Errorf("output %q, completion %+v", f.output(j, "stdout"), got)
+					}
+				})
 			})
 		})
 	}

@@ -12,28 +12,27 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 )
 
-// keeper is a fake control plane that stores secrets.
+// keeper is a control plane with secrets, which package actors does not store.
 type keeper struct {
 	*fabric
 	values map[string][]byte // keyed by environment variable
 	err    error
 }
 
-func (k *keeper) JobSecrets(_ context.Context, held entropy.Held) (v entropy.SecretValues, err error) {
-	if _, err := k.enter("secrets"); err != nil {
-		return v, err
-	}
+func (k *keeper) JobSecrets(ctx context.Context, held entropy.Held) (entropy.SecretValues, error) {
 	k.do(func() {
 		if j := k.byID[held.AssignmentID]; j == nil || j.job != held.JobID || j.acked || j.refusal != nil {
-			k.problem("secrets were asked for %+v, which is %+v", held, j)
+			k.t.Errorf("secrets were asked for %+v, which is %+v", held, j)
 		}
-		v.Values, err = k.values, k.err
 	})
-	return v, err
+	return call(ctx, k.link, "secrets", held, func(*actors.System, context.Context, entropy.Held) (entropy.SecretValues, error) {
+		return entropy.SecretValues{Values: k.values}, k.err
+	})
 }
 
 // marked is a string that every secret contains. It must not appear in any of the worker's files.
@@ -76,10 +75,11 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 	secrets := map[string]string{"KEPT": "hf", "FILED": "file:" + file}
 	var seen map[string]string
 	dir := t.TempDir()
-	n := startNode(t, Config{Service: f, Exec: true, DataDir: dir, ContainerRuntime: container.Docker, Handlers: map[string]Handler{"h": func(_ context.Context, r *Run) (any, error) {
+	n := f.startNode(Config{Service: f, Exec: true, DataDir: dir, ContainerRuntime: container.Docker, Handlers: map[string]Handler{"h": func(_ context.Context, r *Run) (any, error) {
 		seen = r.Env
 		return nil, nil
 	}}})
+	f.await(t, "the runtime", func() bool { return f.check.Worker("w").Fold.Labels[entropy.LabelContainer] != "" })
 	gate := t.TempDir()
 	show := `printf %s "$KEPT$FILED" | od -An -tx1 | tr -d ' \n'; echo; echo > ` + gate + `/ready; until [ -e ` + gate + `/go ]; do sleep 0.01; done`
 	spec := script(show)
@@ -92,7 +92,7 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 	}
 	contained := spec
 	contained.Image = "image"
-	jobs := []*fakeJob{first, f.submit("b", contained), f.submit("c", entropy.JobSpec{Handler: "h", Secrets: secrets, Env: map[string]string{"PLAIN": "1"}})}
+	jobs := []*attempt{first, f.submit("b", contained), f.submit("c", entropy.JobSpec{Handler: "h", Secrets: secrets, Env: map[string]string{"PLAIN": "1"}})}
 	f.awaitDone(t, jobs...)
 	var want strings.Builder
 	for _, b := range []byte(marked + "\nline two \xff\xfe" + marked + " of a file") {
@@ -104,9 +104,9 @@ func TestSecretsReachTheirJobs(t *testing.T) {
 				t.Errorf("%+v", j.completion)
 			}
 		}
-		for _, log := range []string{"a/stdout", "b/stdout"} {
-			if got := strings.TrimSpace(string(f.logs[log])); got != want.String() {
-				t.Errorf("%s: %s\nwant %s", log, got, &want)
+		for _, j := range jobs[:2] {
+			if got := strings.TrimSpace(f.output(j, "stdout")); got != want.String() {
+				t.Errorf("%s: %s\nwant %s", j.job, got, &want)
 			}
 		}
 		if f.calls["secrets"] != down+len(jobs) {
@@ -141,8 +141,8 @@ func TestSecretsThatCannotBeHad(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &keeper{fabric: newFabric(t), err: entropy.Errorf(entropy.CodeNotFound, "the tenant blue has no secret hf")}
-	startNode(t, Config{Service: f, Exec: true, Slots: 16})
-	jobs := map[string]*fakeJob{}
+	f.startNode(Config{Service: f, Exec: true, Slots: 16})
+	jobs := map[string]*attempt{}
 	for ref, why := range map[string]string{"hf": "has no secret hf", "file:" + path("none"): "no such file", "file:" + dir: "not a regular file", "file:" + path("pipe"): "not a regular file",
 		"file:" + path("empty"): "is empty", "file:" + path("nul"): "NUL", "file:" + path("large"): "larger"} {
 		spec := script("true")
@@ -182,8 +182,8 @@ func TestSecretsThatTheOwnerNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := &keeper{fabric: newFabric(t)}
-	startNode(t, Config{Service: f, Exec: true, Allow: filepath.Join(dir, "allow.yaml")})
-	submit := func(id, variable, file string) *fakeJob {
+	f.startNode(Config{Service: f, Exec: true, Allow: filepath.Join(dir, "allow.yaml")})
+	submit := func(id, variable, file string) *attempt {
 		spec := script(`test "$TOKEN" = x`)
 		spec.Secrets = map[string]string{variable: "file:" + filepath.Join(dir, file)}
 		return f.submit(id, spec)
@@ -195,7 +195,7 @@ func TestSecretsThatTheOwnerNames(t *testing.T) {
 		if good.completion.Outcome != entropy.OutcomeSucceeded {
 			t.Errorf("%+v", good.completion)
 		}
-		for _, j := range []*fakeJob{named, other, sly} {
+		for _, j := range []*attempt{named, other, sly} {
 			if j.refusal.Transient || !strings.Contains(j.refusal.Message, "allowlist does not allow") {
 				t.Errorf("%s: %+v", j.id, j.refusal)
 			}

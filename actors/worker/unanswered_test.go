@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -23,37 +24,32 @@ func (f *fabric) loseAcks(op string, _ int) fault {
 	return fine
 }
 
-func (f *fabric) wantRuns(t *testing.T, j *fakeJob, file, runs string, verdict entropy.Verdict) {
-	t.Helper()
-	f.awaitDone(t, j)
-	f.do(func() {
-		if got, _ := os.ReadFile(file); string(got) != runs || j.verdict != verdict {
-			t.Errorf("the job wrote %q, and its verdict is %s", got, j.verdict)
-		}
-	})
-}
-
 // proves W-4: the control plane records a job's ACK, but the worker has to register again before it gets the reply. The
 // job still runs exactly once.
 func TestUnansweredAckIsRepeated(t *testing.T) {
 	t.Parallel()
 	for name, inputs := range map[string]bool{"plain": false, "with inputs": true} {
 		t.Run(name, func(t *testing.T) {
-			f, file := newFabric(t), filepath.Join(t.TempDir(), "runs")
-			f.fault = func(op string, n int) fault {
-				if j := f.byID["a"]; op == "heartbeat" && f.incarnation == 1 && j != nil && j.acked {
-					return stale
+			virtually(t, func(t *testing.T, f *fabric) {
+				spec := entropy.JobSpec{Handler: "read", Retry: entropy.RetryPolicy{NoRetry: true}}
+				if inputs {
+					spec.Inputs = []entropy.Input{{Path: "in", SHA256: f.putBlob([]byte("x")), Size: 1}}
 				}
-				return f.loseAcks(op, n)
-			}
-			spec := onceOnly(file)
-			if content := []byte("x"); inputs {
-				f.blobs[digest(content)] = content
-				spec.Inputs = []entropy.Input{{Path: "in", SHA256: digest(content), Size: 1}}
-				spec.Command = script("test -s in && echo run >> " + file).Command
-			}
-			startNode(t, Config{Service: f, Exec: true})
-			f.wantRuns(t, f.submit("a", spec), file, "run\n", entropy.VerdictAccepted)
+				a := f.submit("a", spec)
+				f.fault = func(op string, n int) fault {
+					if op == "heartbeat" && a.acked {
+						return f.endFirstSession(op, n)
+					}
+					return f.loseAcks(op, n)
+				}
+				f.startNode(Config{Handlers: map[string]Handler{"read": func(_ context.Context, r *Run) (any, error) {
+					if b, err := os.ReadFile(r.InputDir() + "/in"); inputs && string(b) != "x" {
+						t.Errorf("the input is %q, %v", b, err)
+					}
+					return nil, nil
+				}}})
+				f.wantRanOnce(t, a)
+			})
 		})
 	}
 }
@@ -67,21 +63,25 @@ func TestNextAgentStartsAnAcceptedJob(t *testing.T) {
 		verdict    entropy.Verdict
 	}{
 		"same boot":  {"first", "run\n", entropy.VerdictAccepted},
-		"other boot": {"second", "", "forgotten"},
+		"other boot": {"second", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, state, file := newFabric(t), t.TempDir(), filepath.Join(t.TempDir(), "runs")
 			f.fault = f.loseAcks
 			j := f.submit("a", onceOnly(file))
-			first := startNode(t, Config{DataDir: state, Service: f, Exec: true, bootID: "first"})
+			first := f.startNode(Config{DataDir: state, Exec: true, bootID: "first"})
 			f.await(t, "the ACK", func() bool { return j.acked })
 			if err := first.stop(); err != nil {
 				t.Fatal(err)
 			}
-			second := startNode(t, Config{DataDir: state, Service: f, Exec: true, bootID: c.boot})
-			f.wantRuns(t, j, file, c.runs, c.verdict)
+			beats := f.beats
+			second := f.startNode(Config{DataDir: state, Exec: true, bootID: c.boot})
+			f.await(t, "a heartbeat without the job", func() bool { return f.beats > beats && len(f.lastHeld) == 0 })
 			if err := second.stop(); err != nil {
 				t.Fatal(err)
+			}
+			if got, _ := os.ReadFile(file); string(got) != c.runs || j.verdict != c.verdict {
+				t.Errorf("the job wrote %q, and its verdict is %q", got, j.verdict)
 			}
 			if left, _ := os.ReadDir(filepath.Join(state, acceptingDir)); len(left) > 0 {
 				t.Errorf("files are left: %v", left)

@@ -9,11 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// slowInputs is a fake control plane whose input downloads start but never finish.
+// slowInputs is a control plane whose input downloads start but never finish.
 type slowInputs struct{ *fabric }
 
-func (s slowInputs) OpenBlob(ctx context.Context, _ string) (io.ReadCloser, error) {
-	_, err := s.enter("blob")
+func (s slowInputs) OpenBlob(ctx context.Context, hash string) (io.ReadCloser, error) {
+	_, err := s.fabric.OpenBlob(ctx, hash)
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
 	return r, err
@@ -23,36 +23,30 @@ func (s slowInputs) OpenBlob(ctx context.Context, _ string) (io.ReadCloser, erro
 // the transfer.
 func TestCancelBesideTheRun(t *testing.T) {
 	f := newFabric(t)
-	f.ackTimeout = 100 * time.Millisecond
-	f.fault = func(op string, _ int) fault {
-		if op == "stage" {
-			return refused
-		}
-		return fine
-	}
-	startNode(t, Config{Service: slowInputs{f}, Exec: true})
+	f.noAttachments, f.fault = true, always("stage", refused)
+	f.startNode(Config{Service: slowInputs{f}, Exec: true})
 	waits := script("true")
-	waits.Inputs = []entropy.Input{{Path: "large", SHA256: digest([]byte("large")), Size: 5}}
+	waits.Inputs = []entropy.Input{{Path: "large", SHA256: f.putBlob([]byte("large")), Size: 5}}
+	waits.AckTimeout = entropy.Duration(100 * time.Millisecond)
 	sends := script("echo said; echo kept >out")
 	sends.Artifacts = []string{"out"}
 	a, b := f.submit("a", waits), f.submit("b", sends)
 	f.await(t, "a fetch and an upload", func() bool { return a.acked && f.calls["blob"] > 0 && f.calls["stage"] > 0 })
-	f.stop("a", entropy.ReasonCancel)
-	f.stop("b", entropy.ReasonPreempt) // b has already exited, so a preemption must not interrupt its upload
+	f.cancel(a)
+	f.preempt(b) // b has already exited, so a preemption must not interrupt its upload
 	f.awaitDone(t, a)
 	var before int
 	f.do(func() { before = f.calls["stage"] })
 	f.await(t, "another try to send", func() bool { return f.calls["stage"] > before })
-	f.do(func() { delete(f.stops, "b") })
-	f.stop("b", entropy.ReasonCancel)
+	f.cancel(b)
 	f.awaitDone(t, b)
 	f.do(func() {
-		for _, j := range []*fakeJob{a, b} {
+		for _, j := range []*attempt{a, b} {
 			if c := j.completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonCancel || len(c.Artifacts) > 0 {
 				t.Errorf("%s: %+v", j.id, c)
 			}
 		}
-		if got := string(f.logs["b/stdout"]); got != "said\n" {
+		if got := f.output(b, "stdout"); got != "said\n" {
 			t.Errorf("the log of a canceled job: %q", got)
 		}
 	})
