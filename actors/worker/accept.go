@@ -149,7 +149,12 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
-		if answered := s.n.awaitEarlierAttempt(a); answered != nil {
+		if reported := s.n.slots.awaitReattach(a); reported != nil {
+			own := *a
+			s.work.Go(func() { s.takeAfterHeartbeat(reported, own) })
+			continue
+		}
+		if answered := s.n.out.awaitSuccess(a); answered != nil {
 			own := *a
 			s.work.Go(func() { s.takeAfter(answered, own) })
 			continue
@@ -185,8 +190,8 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "its slot or GPU is still in use by an attempt that is stopping"), true)})
 }
 
-// takeAfter waits until the job's earlier attempt has been reported, and then takes the assignment.
-// ACKing the new attempt first would make the control plane discard the earlier one. It waits at most acceptBudget.
+// takeAfter waits until the result of the job's earlier attempt has been delivered, and then takes the assignment.
+// ACKing the new attempt first would make the control plane discard that result. It waits at most acceptBudget.
 func (s *session) takeAfter(answered <-chan struct{}, a entropy.Assignment) {
 	select {
 	case <-answered:

@@ -66,23 +66,42 @@ func TestReattachedAfterACut(t *testing.T) {
 // proves H-1, W-5: a worker that reconnects just after a lease has expired may be assigned the job that it is still
 // running. The running attempt continues, and the new one never starts.
 func TestOwnJobIsAssignedAgain(t *testing.T) {
-	virtually(t, func(t *testing.T, f *fabric) {
-		f.startSleeper("w", 2)
-		a := f.submit("a", sleep(time.Minute))
-		pass(leaseTTL)
-		f.do(func() {
-			f.fault = func(op string, _ int) fault {
-				if op == "heartbeat" && a.next.id == "" {
-					return refused
+	for name, c := range map[string]struct {
+		silence   time.Duration // how long heartbeats still fail after the expiry
+		ackWithin time.Duration // if set, the ACK timeout that the worker is told
+		shortJobs int           // these make the worker claim ahead
+	}{
+		"prompt heartbeat": {},
+		"late heartbeat":   {silence: 2 * time.Second, ackWithin: time.Second},
+		"claimed ahead":    {silence: 2 * time.Second, shortJobs: 80},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtually(t, func(t *testing.T, f *fabric) {
+				f.noGrants = true
+				f.startSleeper("w", 2)
+				a := f.submit("a", sleep(time.Minute))
+				pass(leaseTTL)
+				var expiry time.Time
+				f.do(func() {
+					if expiry = f.lastBeat.Add(leaseTTL); c.ackWithin > 0 {
+						a.next.edit = func(next *entropy.Assignment) { next.AckTimeout = entropy.Duration(c.ackWithin) }
+					}
+					f.fault = func(op string, _ int) fault {
+						if op == "heartbeat" && (a.next.id == "" || time.Since(a.lostAt) < c.silence) {
+							return refused
+						}
+						return fine
+					}
+				})
+				pass(time.Until(expiry) - time.Second/2)
+				f.submitMany("short", c.shortJobs, sleep(20*time.Millisecond))
+				j := f.awaitState(t, a, entropy.Succeeded)
+				if a.next.id == "" || a.next.runs > 0 || j.Attempts[0].End != entropy.EndSucceeded || j.Losses > 0 {
+					t.Errorf("%d losses, attempts %+v", j.Losses, j.Attempts)
 				}
-				return fine
-			}
+			})
 		})
-		j := f.awaitState(t, a, entropy.Succeeded)
-		if a.next.id == "" || a.next.runs > 0 || j.Attempts[0].End != entropy.EndSucceeded || j.Losses > 0 {
-			t.Errorf("%d losses, attempts %+v", j.Losses, j.Attempts)
-		}
-	})
+	}
 }
 
 // proves J-11, L-2: heartbeats keep a job with the disconnect policy "stop" running. During an outage it ends before its

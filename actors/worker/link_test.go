@@ -26,6 +26,7 @@ type link struct {
 
 	calls       map[string]int // by operation, including those that failed
 	incarnation uint64
+	registered  entropy.Registration // the latest that succeeded
 	beats       int
 	lastBeat    time.Time
 	lastHeld    []entropy.Held
@@ -132,7 +133,7 @@ func (l *link) inject(ctx context.Context, x fault, due ...fault) error {
 func (l *link) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
 	l.f.do(func() { l.f.expiring.Store(l.incarnation > 0) })
 	return call(ctx, l, "register", r, (*actors.System).Register, func(reg *entropy.Registered) {
-		l.incarnation = reg.Incarnation
+		l.incarnation, l.registered = reg.Incarnation, r
 		reg.Grants, reg.Attachments = reg.Grants && !l.noGrants, reg.Attachments && !l.noAttachments
 	})
 }

@@ -21,11 +21,14 @@ func TestCommandsDuringOutage(t *testing.T) {
 	t.Parallel()
 	f := newFabric(t)
 	n := f.startNode(Config{Exec: true})
-	continues := f.submit("continues", script("sleep 600"))
-	stops := f.submitEdited("stops", stopping(script(`trap "" TERM; sleep 600`)), func(a *entropy.Assignment) { a.TTL = entropy.Duration(2 * time.Second) })
+	continues, pidFile := f.submit("continues", script("sleep 600")), t.TempDir()+"/pid"
+	stops := f.submitEdited("stops", stopping(script(`trap "" TERM; echo $$ >`+pidFile+`; sleep 600`)), func(a *entropy.Assignment) { a.TTL = entropy.Duration(2 * time.Second) })
 	f.await(t, "both jobs in a heartbeat", func() bool { return len(f.lastHeld) == 2 || stops.verdict != "" })
 	f.cut()
 	f.await(t, "the end of a job", func() bool { return n.Stats().Spooled == 1 || stops.verdict != "" })
+	if pid, _ := os.ReadFile(pidFile); len(pid) > 0 && unix.Access("/proc/"+strings.TrimSpace(string(pid)), unix.F_OK) == nil {
+		t.Errorf("the job is reported as ended, but process %s is running", pid)
+	}
 	f.do(func() { f.down, f.fault = false, f.endFirstSession })
 	f.wantStopped(t, stops, entropy.ReasonContract)
 	f.await(t, "a new registration", func() bool { return f.incarnation > 1 && continues.acked })

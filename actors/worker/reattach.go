@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"time"
+
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -9,30 +11,51 @@ import (
 // An ACK would supersede the running attempt and lose its work. So the worker first sends a heartbeat, which reattaches
 // that attempt and revokes the new assignment.
 
-// awaitEarlierAttempt returns a channel that is closed once the control plane has heard of an earlier attempt of the
-// assignment's job that is running or has succeeded here. It returns nil if the assignment need not wait.
-func (n *Node) awaitEarlierAttempt(a *entropy.Assignment) <-chan struct{} {
-	if reported := n.slots.awaitReattach(a); reported != nil {
-		retry.Wake(n.evac.news) // send the heartbeat now
-		return reported
+// takeAfterHeartbeat sends a heartbeat, and takes the assignment once reported is closed. It refuses the assignment if
+// that takes longer than its acceptBudget.
+func (s *session) takeAfterHeartbeat(reported <-chan struct{}, a entropy.Assignment) {
+	retry.Wake(s.n.evac.news)
+	select {
+	case <-reported:
+		a.AckTimeout /= 2
+		s.take([]entropy.Assignment{a})
+		return
+	case <-time.After(acceptBudget(&a)):
+	case <-s.ctx.Done():
 	}
-	return n.out.awaitSuccess(a)
+	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "an earlier attempt is still running on this worker"), true)})
 }
 
 // awaitReattach returns a channel that is closed after the next heartbeat, if an earlier attempt of the assignment's job
 // is still running. It returns nil if there is none, or if the assignment has already waited.
 func (s *slots) awaitReattach(a *entropy.Assignment) <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.earlierAttempt(a)
+	if h == nil || h.waited == a.AssignmentID {
+		return nil
+	}
+	if h.waited = a.AssignmentID; s.reported == nil {
+		s.reported = make(chan struct{})
+	}
+	return s.reported
+}
+
+// runsEarlierAttempt reports whether an earlier attempt of the assignment's job is still running.
+func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.earlierAttempt(a) != nil
+}
+
+// earlierAttempt returns a running attempt of the assignment's job, or nil. The caller holds s.mu.
+func (s *slots) earlierAttempt(a *entropy.Assignment) *holding {
 	if a.Attempt <= 1 {
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, h := range s.held {
-		if h.job == a.JobID && h.settled && h.successor < a.Attempt {
-			if h.successor = a.Attempt; s.reported == nil {
-				s.reported = make(chan struct{})
-			}
-			return s.reported
+		if h.job == a.JobID && h.settled {
+			return h
 		}
 	}
 	return nil

@@ -47,9 +47,9 @@ type holding struct {
 	actor   bool          // it may be an actor
 	servers string        // the control plane's URLs that it was last given
 
-	unanswered *entropy.Assignment // set while the outcome of its ACK is unknown; see slots.suspend
-	repeated   bool                // its ACK had to be repeated, and a repeated ACK does not renew the lease
-	successor  int                 // the latest attempt that has waited for this one; see awaitReattach
+	unanswered *entropy.Assignment  // set while the outcome of its ACK is unknown; see slots.suspend
+	repeated   bool                 // its ACK had to be repeated, and a repeated ACK does not renew the lease
+	waited     entropy.AssignmentID // the latest assignment that has waited for this one; see awaitReattach
 }
 
 func newHolding(a *entropy.Assignment, now time.Duration) *holding {

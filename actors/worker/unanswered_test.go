@@ -83,6 +83,9 @@ func TestNextAgentStartsAnAcceptedJob(t *testing.T) {
 			if got, _ := os.ReadFile(file); string(got) != c.runs || j.verdict != c.verdict {
 				t.Errorf("the job wrote %q, and its verdict is %q", got, j.verdict)
 			}
+			if listed := len(f.registered.Inventory) > 0; listed != (c.runs != "") {
+				t.Errorf("the second agent registered with %+v", f.registered.Inventory)
+			}
 			if left, _ := os.ReadDir(filepath.Join(state, acceptingDir)); len(left) > 0 {
 				t.Errorf("files are left: %v", left)
 			}
