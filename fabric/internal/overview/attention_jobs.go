@@ -108,6 +108,7 @@ func (s *survey) listUnrunnable(ctx context.Context, reasons []entropy.Waiting) 
 		case entropy.ErrorCode(err) == entropy.CodeNotFound: // pruned meanwhile, or hidden from the caller
 		case err != nil:
 			return err
+		case j.State.Terminal(): // the scheduler has not heard of its end yet
 		case s.tenant != "" && j.TenantName() != s.tenant:
 		case listed == maxOfKind:
 			s.Omitted++

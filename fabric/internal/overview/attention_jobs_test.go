@@ -98,3 +98,21 @@ func TestNeverBehindALongQueue(t *testing.T) {
 	summary = append(summary, entropy.Waiting{Never: true, Job: "varied999", Jobs: 9, Hurdle: entropy.Hurdle{Text: "another reason"}})
 	check(true, both, "varied can never run")
 }
+
+// failedJobs is a service whose jobs have all failed.
+type failedJobs struct{ entropy.Service }
+
+func (failedJobs) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return &entropy.Job{ID: id, State: entropy.Failed}, nil
+}
+
+// The scheduler's summary can lag behind the journal.
+func TestAnEndedJobIsNotListedAsUnrunnable(t *testing.T) {
+	summary := func(context.Context) ([]entropy.Waiting, error) {
+		return []entropy.Waiting{{Never: true, Job: "a", Jobs: 1}}, nil
+	}
+	s := &survey{Overview: New(Config{Service: failedJobs{}, Waiting: summary})}
+	if err := s.unrunnable(t.Context()); err != nil || len(s.Concerns) > 0 {
+		t.Errorf("%+v, %v", s.Concerns, err)
+	}
+}
