@@ -11,6 +11,7 @@ FUZZTIME ?= 30s
 DATA ?= ../shared/data
 EVENTS ?= 1000000
 ARCHS ?=
+SUBJECT ?=
 VERSION ?= $(shell ./scripts/version)
 
 export CGO_ENABLED := 1
@@ -23,7 +24,7 @@ GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-integration test-tools ci race-cache bench bench-peers bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-integration test-tools ci release-check bench bench-tests bench-peers bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -68,31 +69,41 @@ demo-entropy: setup bin/entropy ## break a worker and slow down a service, and w
 	./bin/demo-entropy -entropy ./bin/entropy -story worker
 	./bin/demo-entropy -entropy ./bin/entropy $(if $(wildcard $(DATA)/nab),-data $(DATA))
 
-# The runner's parent must be make: the runner stops when its parent is gone.
-test: setup ## run the tests that need no outside program and no root
-	@go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testrun
+# Most of a first check is compilation. SQLite compiles twice as fast with -O1, and Go takes a third less time without
+# inlining and debug information. The standard library, where the tests spend most of their time, keeps inlining.
+# All checks use the same flags, so that they share compiled packages.
+CHECKS := test test-integration release-check lint compat
+$(CHECKS): export CGO_CFLAGS ?= -O1
+$(CHECKS): export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false
 
-test-integration: test-tools ## as root, install system packages; then run the other tests, and the race detector
-	@go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testrun -integration
+# The runner's parent must be make: the runner stops when its parent is gone.
+TESTRUN := go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testrun
+
+test: setup ## run the quick tests, which need no outside program and no root
+	@$(TESTRUN) quick
+
+test-integration: test test-tools ## as root, install system packages; run the quick and integration tests, and the race detector
+	@$(TESTRUN) integration
 
 test-tools: setup
 	@./scripts/install-test-tools
 
-# For .ci/run, with two jobs. The linters run at low priority beside the integration tests,
-# which leave the processors idle for about a quarter of their time.
-ci: test test-integration race-cache lint compat
-
-# Compiles for the race detector while the system packages are installed.
-race-cache: setup
-	@GOGC=400 go build -race ./fabric
+# For .ci/run, with two jobs. The linters run at low priority beside the integration tests, which often wait.
+ci: test test-integration lint compat
 NICE :=
 ifeq ($(MAKECMDGOALS),ci)
 NICE := nice -n 19
-test-tools race-cache: | test
-test-integration: | race-cache
-lint: | test-tools
+lint: | test test-tools
 compat: | lint
 endif
+
+release-check: setup ## as root, run .ci/run and the tests for a release; SUBJECT=slurm runs only one subject (see CONTRIBUTING.md)
+	$(if $(SUBJECT),,./.ci/run)
+	@./scripts/install-test-tools $(or $(SUBJECT),all)
+	@$(TESTRUN) release $(SUBJECT)
+
+bench-tests: setup ## time make test beside go build, both from empty caches
+	./scripts/bench-tests
 
 # The last lines take some seven minutes: 20 kills by each gossip profile, from the
 # kill to LOST and to its job running elsewhere, and 200 members in one process.
@@ -100,10 +111,11 @@ bench: build ## measure, beside a baseline in the same run
 	go build -o bin/entropybench ./cmd/entropybench
 	./bin/entropybench -python $(or $(PYTHON),python3)
 	go test -count 1 -timeout 15m -run '^TestPairCost$$' -v ./internal/testing/hostcheck -args -cost | grep -v '^=== '
+	go test -run '^$$' -bench '^BenchmarkCostOfAJob$$' ./fabric
 	for labs in 'fast -labs 4' 'lan -labs 4' 'wan -labs 10'; do \
 		go test -count 1 -timeout 15m -parallel 10 -run '^TestKillIsWitnessed$$' -v ./fabric -args -deaths 20 -profile $$labs | grep -v '^ *=== '; \
 	done
-	go test -count 1 -timeout 15m -run '^TestCrowd$$' -v ./cluster -args -members 200 -crowd-profile wan | grep -v '^=== '
+	ENTROPY_TEST_TIER=soak go test -count 1 -timeout 15m -run '^TestCrowd$$' -v ./cluster -args -members 200 -crowd-profile wan | grep -v '^=== '
 
 bench-peers: setup ## run xargs, GNU parallel, Slurm, Dask, River and others beside it, and write the tables of docs/reference/benchmarks.md; ROWS=everyday selects
 	./scripts/bench-peers $(if $(ROWS),-rows $(ROWS))

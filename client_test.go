@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // fakeServer starts a minimal fake control plane.
@@ -223,6 +224,7 @@ func (s *batchServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // proves I-2: batches that exceed MaxBatch or the size limit are split, and their order is preserved.
 func TestClientSplitsBatches(t *testing.T) {
+	testenv.Integration(t)
 	batches := &batchServer{t: t}
 	srv := fakeServer(t, batches.ServeHTTP)
 	requests, largest := &batches.requests, &batches.largest

@@ -93,6 +93,7 @@ func (p *pipeline) retry(id entropy.JobID, dependents bool) {
 
 // With any mix of retry methods, each job or one of its retries succeeds exactly once, after its dependencies.
 func TestRetriesOfRandomPipelines(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	for seed := range testenv.Count(20, 400) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // once returns the spec of a job that has the given dependencies and is not retried.
@@ -64,6 +65,7 @@ func (l *lab) states() map[entropy.State]int64 {
 // proves J-10: 10,000 dependents of one job start when it ends, without a goroutine for each and without quadratic
 // work.
 func TestFanOut(t *testing.T) {
+	testenv.Integration(t)
 	inLab(t, func(l *lab) {
 		n := l.worker("w1")
 		up := l.all(entropy.Submission{ID: "up", Spec: once()})[0]

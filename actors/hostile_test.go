@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // misbehave installs a fault function that the journal calls for every change. Passing nil removes it.
@@ -286,6 +287,7 @@ func TestSpecIsNotShared(t *testing.T) {
 
 // proves I (memory flat): jobs that end while queued are removed from the scheduler's queue.
 func TestCanceledJobsLeaveTheQueue(t *testing.T) {
+	testenv.Integration(t)
 	inLab(t, func(l *lab) {
 		for i := range 5000 {
 			id := l.submit(entropy.JobSpec{Require: map[string]string{"gpu": fmt.Sprint(i % 3)}})

@@ -12,6 +12,7 @@ import (
 
 // After all machines lose power, the outage is not charged as usage, however the control plane learns that the attempt ended.
 func TestAnOutageIsNotCharged(t *testing.T) {
+	testenv.Integration(t)
 	reboot := func(n *node) {
 		n.reg.BootID, n.held = "boot-2", nil
 		n.register()
@@ -63,6 +64,7 @@ func TestAnOutageIsNotCharged(t *testing.T) {
 // A job keeps running while its worker is unreachable, and is meanwhile reassigned or canceled. The attempt's whole run
 // time still counts as usage.
 func TestAnAttemptOnASilentWorkerIsChargedInFull(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	for _, canceled := range []bool{false, true} {
 		inLab(t, func(l *lab) {

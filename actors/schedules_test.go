@@ -534,6 +534,7 @@ func TestFiringsOfANamesake(t *testing.T) {
 // proves H-12: when the wall clock jumps far ahead, due firings happen once. After it is set back, the schedule
 // continues without a second job for any nominal time.
 func TestClockSetBack(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	inSteppedLab(t, func(l *lab, step func(time.Duration)) {
 		spec := nightly("s", "*/30 * * * *")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves C-2: five nodes that join through one of them all discover each other, including each node's metadata.
@@ -31,6 +32,7 @@ func TestConverge(t *testing.T) {
 // proves C-2: every survivor reports a killed node as failed within the profile's detection time. The test kills three
 // nodes under the Fast profile.
 func TestKillDetected(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	n := newNet()
 	all := lab(t, n, 6, nil)
@@ -109,6 +111,7 @@ func TestStrangersRefused(t *testing.T) {
 
 // proves C-2: the halves of a partition join again by themselves.
 func TestPartitionHeals(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	n := newNet()
 	all := lab(t, n, 5, nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // seenSinceMove reports whether x has seen the other node since x changed its address.
@@ -21,6 +22,7 @@ func (x *node) seenSinceMove(other *node) bool {
 // proves C-2: a node that rejoins at a new address is never reported as gone. It finds the other nodes again, and still
 // detects one that died during the move.
 func TestMove(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	moved := make(chan string, 1)
 	var all []*node

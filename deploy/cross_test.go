@@ -21,11 +21,8 @@ import (
 // TestOtherSystems type-checks the CLI and the public packages for other operating systems, without cgo. It does not
 // compile them, which would take minutes with a cold cache; "make cross" does that.
 func TestOtherSystems(t *testing.T) {
-	targets := []string{"windows/amd64", "darwin/arm64", "linux/arm"}
-	if testenv.Tier() == testenv.TierQuick {
-		targets = targets[:1]
-	}
-	for _, target := range targets {
+	testenv.Integration(t)
+	for _, target := range []string{"windows/amd64", "darwin/arm64", "linux/arm"} {
 		t.Run(target, func(t *testing.T) {
 			t.Parallel()
 			system, arch, _ := strings.Cut(target, "/")

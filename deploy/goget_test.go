@@ -34,7 +34,7 @@ func TestBill(t *testing.T) {
 
 // proves I-4: another module can fetch this one from its Git repository with go get, and run a job.
 func TestGoGet(t *testing.T) {
-	testenv.Integration(t) // this test downloads modules
+	testenv.Release(t, "upgrades")
 	said := func(name string, args ...string) string {
 		out, err := exec.Command(name, args...).Output()
 		if err != nil {

@@ -1,8 +1,9 @@
 package deploy
 
 import (
-	"os"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // countingJob appends 1, 2, 3 and so on to its checkpoint until /var/tmp/end exists. It also appends the line "start"
@@ -16,9 +17,7 @@ const countingJob = `sh -ec 'cd $ENTROPY_CHECKPOINT_DIR; cp restored/log all || 
 
 // Two virtual machines are set up, and each must then survive a shutdown and a power cut.
 func TestGuestsSurviveShutdownsAndCuts(t *testing.T) {
-	if os.Getenv("ENTROPY_TEST_SOAK") == "" {
-		t.Skip("make soak runs it")
-	}
+	testenv.Soak(t)
 	l := newLab(t, "guest")
 	packages := current(t)
 	first, second := l.boot("1", packages), l.boot("2", packages)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 const (
@@ -18,6 +19,7 @@ const (
 // The first machine installs the package and the second a standalone binary. The test runs the main workflows and a
 // shutdown on them.
 func TestUnitsRunALab(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	first, second := l.boot("1", current(t)), l.boot("2", bare(t))
 	first.fails(installPackage + "sudo systemctl start entropy-worker")
@@ -67,6 +69,7 @@ while True: s.accept()[0].sendall(b"forwarded\n")'`)
 }
 
 func TestUnitsUpgradeUnderAJob(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	old, tree := program.Previous(t, "fcf6d0ad"), t.TempDir()
 	// dpkg prompts if both the user and the new release have changed a configuration file.
@@ -98,6 +101,7 @@ func TestUnitsUpgradeUnderAJob(t *testing.T) {
 }
 
 func TestUnitsKeepTheirDataUsable(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	m := l.boot("1", current(t))
 	m.fails(installPackage+"sudo ln -s /srv /var/lib/entropy; sudo entropy service install", "symbolic link")
@@ -126,6 +130,7 @@ func TestUnitsKeepTheirDataUsable(t *testing.T) {
 }
 
 func TestUnitsWhoseDataMoves(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	m := l.boot("1", current(t))
 	m.run(installPackage + "sudo entropy service install; entropy submit --name once --no-retry -- " + waitingJob)
@@ -150,6 +155,7 @@ func TestUnitsWhoseDataMoves(t *testing.T) {
 // A job survives a reboot although it depends on a mount and on another service. The service stops as soon as the
 // shutdown begins. The mount is slow to come back, and the boot does not wait for it.
 func TestUnitsAmongMountsAndServices(t *testing.T) {
+	testenv.Release(t, "systemd")
 	for name, install := range map[string]string{"package": installPackage + "sudo entropy service install", "bare": "sudo ./entropy service install"} {
 		t.Run(name, func(t *testing.T) {
 			m := newLab(t, "container").boot("1", current(t), bare(t))
@@ -176,6 +182,7 @@ func TestUnitsAmongMountsAndServices(t *testing.T) {
 // At a shutdown, a service that short jobs need may stop before the worker is asked to evacuate. The jobs that exit
 // with an error in between must not end as failed.
 func TestUnitsUnderShortJobsAtAShutdown(t *testing.T) {
+	testenv.Release(t, "systemd")
 	m := newLab(t, "container").boot("1", bare(t))
 	m.run(`printf '[Service]\nRuntimeDirectory=db\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' | sudo tee /etc/systemd/system/db.service
 		sudo systemctl enable --now db; sudo ./entropy service install`, tested)
@@ -188,6 +195,7 @@ func TestUnitsUnderShortJobsAtAShutdown(t *testing.T) {
 }
 
 func TestUnitsOfAnotherProgram(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	m := l.boot("1", current(t), bare(t))
 	m.run("cp entropy other; echo >>other; sudo ./other service install", tested)
@@ -201,6 +209,7 @@ func TestUnitsOfAnotherProgram(t *testing.T) {
 }
 
 func TestUnitsOnACloneAndAStandby(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	first := l.boot("1", current(t))
 	line := l.find(first.run(installPackage+"echo OPTIONS=--allow-standby | sudo tee /etc/entropy/control.env; sudo entropy service install"), joinLine)
@@ -235,6 +244,7 @@ func TestUnitsOnACloneAndAStandby(t *testing.T) {
 }
 
 func TestUnitsOfAUser(t *testing.T) {
+	testenv.Release(t, "systemd")
 	l := newLab(t, "container")
 	m := l.boot("1", bare(t))
 	m.run(l.find(m.fails("./entropy service install", "log out"), "run: (.*)"))

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/job"
 )
 
@@ -25,6 +26,7 @@ func TestMemory(t *testing.T) {
 
 // A synctest bubble fails if a goroutine is still blocked at its end, so this test also detects leaks.
 func TestBehaviorInBubble(t *testing.T) {
+	testenv.Integration(t)
 	for name, test := range behaviors {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, entropytest.Serve) })

@@ -13,11 +13,15 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/job"
 )
 
 // proves I-2: what TestBehavior expects of entropytest is true of a real control plane and worker.
-func TestBehaviorInProduction(t *testing.T) { testBehavior(t, serveInProduction) }
+func TestBehaviorInProduction(t *testing.T) {
+	testenv.Integration(t)
+	testBehavior(t, serveInProduction)
+}
 
 func serveInProduction(t testing.TB, handlers ...job.Handler) job.Lab {
 	dir := t.TempDir()

@@ -331,6 +331,7 @@ func TestEventsFromTheBus(t *testing.T) {
 // wiped. After the restart, the executor delivers its pending results, and actions that it had not yet accepted are
 // sent to it again. Every action has one outcome, and every journaled event is republished.
 func TestWipedBusLosesNoAction(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const n = 120
 	dir, address := t.TempDir(), testenv.FreeAddress(t)

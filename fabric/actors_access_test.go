@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // userOf adds a user to a tenant. It returns the user's token and a client that authenticates with that token.
@@ -80,6 +81,7 @@ func TestJobTokenEndsWithItsOwner(t *testing.T) {
 }
 
 func TestMessageSizeIgnoresHTMLEscapes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, time.Minute)
 	l.worker("w1", 1)

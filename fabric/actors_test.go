@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/job"
 )
 
@@ -83,6 +84,7 @@ var openToJobs = []string{"POST /v1/jobs", "GET /v1/jobs", "POST /v1/wait", "POS
 // A job token gives access only to its job and that job's descendants, on every route. The token survives a restart, is
 // never stored, and expires with its attempt.
 func TestJobToken(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, time.Minute)
 	l.worker("w1", 4)
@@ -168,6 +170,7 @@ func (l *lab) wantNowhere(tokens ...string) {
 
 // Retention keeps the children and the messages of an unfinished actor, however old they are.
 func TestRetentionKeepsTrees(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, time.Minute)
 	l.worker("w1", 2)
@@ -221,6 +224,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 }
 
 func TestWholeOutput(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, time.Minute)
 	l.worker("w1", 1)

@@ -128,6 +128,7 @@ var admissionGuards = []admissionGuard{
 // proves S-1, S-5: every way to create a job applies every check in admissionGuards, whatever the caller's role. A job
 // that passes gets the right owner.
 func TestAdmission(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	testenv.SkipUnderRace(t)
 	for _, guard := range admissionGuards {

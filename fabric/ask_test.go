@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // ready sends a PING and reads the given number of PONGs, which shows that the server has processed everything sent so
@@ -149,6 +150,7 @@ func TestAskBeforeRun(t *testing.T) {
 // proves: the script in docs/actions/nats.md works with the official NATS CLI. A producer gets its action's
 // ID, and a viewer that connects later can read the past events.
 func TestShellAsksAndHears(t *testing.T) {
+	testenv.Release(t, "services")
 	needNATS(t)
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	dir := t.TempDir()

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // certificate returns the TLS callback that supplies a client certificate for the token.
@@ -79,6 +80,7 @@ func rotateAuthority(t *testing.T, admin *entropy.Client) entropy.AuthorityState
 // proves S-2, S-3, C-2: tokens, the cluster key and the CA are rotated while jobs run, with and without client
 // certificates. No job fails, is lost or runs twice, and clients with an old token keep working.
 func TestRotationsUnderLoad(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, mtls := range map[string]bool{"tls": false, "mtls": true} {
 		t.Run(name, func(t *testing.T) {
@@ -181,6 +183,7 @@ func TestConnectionOutlivesAuthority(t *testing.T) {
 // proves S-3: a worker that was offline during two CA rotations rejoins automatically, without a token. From then on it
 // no longer trusts the old CA.
 func TestDarkWorkerComesBack(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, mtls := range map[string]bool{"tls": false, "mtls": true} {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -96,6 +97,7 @@ func (m *model) wantMissing(repair bool, want ...string) backup.Result {
 // copy survives the removal of old backups, and can be restored. A checkpoint that was replaced by a newer one does not
 // count as lost, nor does a log that was moved into the database of small logs.
 func TestBackupKeepsMissingFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	m := newModel(t, 1, t.TempDir(), t.TempDir())
 	m.succeed("packed")
@@ -162,6 +164,7 @@ func TestPrunedFilesAreNotLost(t *testing.T) {
 // proves P-4 (upgrades): a backup also detects missing files in a data directory that still has an earlier release's
 // format.
 func TestMissingFilesOfEarlierRelease(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, release := range []string{"9d1e97c", "ledger-6"} {
 		old := t.TempDir()

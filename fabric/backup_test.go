@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -19,6 +20,7 @@ import (
 // worker reconnects and keeps its running jobs. All jobs and output in the backup are restored, and event readers are
 // told that the history has changed. The old control plane stops when it comes back.
 func TestRestoreDrill(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second)
 	l.worker("w1", 2)

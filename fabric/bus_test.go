@@ -145,6 +145,7 @@ func TestWipedBusIsRebuilt(t *testing.T) {
 // proves H-4, P-1: a control plane is killed under load, always with unpublished events and sometimes during a commit.
 // Every event still reaches the bus exactly once.
 func TestKilledBetweenCommitAndPublish(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second)
 	f, err := os.Create(l.path("acked"))

@@ -271,6 +271,7 @@ func (l *canaryLab) search(who string, routes [][2]string, markers ...string) (f
 // author and admins. None shows a tenant's arguments, output or files to another tenant. The routes come from the
 // OpenAPI document, so new ones are covered automatically.
 func TestCanary(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	var mu sync.Mutex
 	var notifications []string

@@ -79,6 +79,7 @@ func TestOneActionForMany(t *testing.T) {
 // A for_each action waits for its child actions, which run in the same executor. However many for_each actions are
 // waiting, the executor must have slots left for their children.
 func TestGatheringLeavesRoom(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir(), Executors: all.Config{Local: &local.Config{Commands: map[string]local.Command{"nothing": {Argv: []string{"/bin/true"}}}}}})
 	const n = 20 // more than the executor has slots

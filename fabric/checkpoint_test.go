@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // countForever is a script that counts, and checkpoints each number with a megabyte of padding. If it finds a number in
@@ -29,6 +30,7 @@ done`
 // proves H-10, H-13, J-13: a job keeps saving checkpoints through a kill -9 of the control plane. When its machine is
 // lost, it resumes from its newest checkpoint on another. Its checkpoints are removed once it has succeeded.
 func TestCheckpointMovesToAnotherMachine(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 2*time.Second)
 	w1 := l.worker("w1", 1)

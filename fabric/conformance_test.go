@@ -38,9 +38,8 @@ func openControl(t *testing.T) *fabric.Control {
 // The in-process implementations of Service and WorkerService pass the conformance suite, with the real journal and
 // store.
 func TestConformanceInProcess(t *testing.T) {
-	if testenv.Race && testenv.Tier() == testenv.TierIntegration {
-		t.Skip(testenv.ReasonQuick) // TestConformanceOverHTTP runs the same calls under the race detector
-	}
+	testenv.Integration(t)
+	testenv.SkipUnderRace(t) // TestConformanceOverHTTP runs the same calls under the race detector
 	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)

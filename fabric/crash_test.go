@@ -43,6 +43,7 @@ func (a *acked) add(ids []entropy.JobID) error {
 // proves P-1, P-2, J-3, J-4, L-7: a control plane under load from 4 workers is killed repeatedly with SIGKILL, mostly
 // during a commit. No acknowledged job is lost or completed twice, and the journal has no gaps.
 func TestKillControl(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second)
 	for i := range 4 {

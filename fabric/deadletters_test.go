@@ -168,7 +168,7 @@ func TestStatusOfTheBus(t *testing.T) {
 // proves A-4 (bad input): valid messages are still processed after malformed ones have reached the limit on stored dead
 // letters. Further malformed messages are published on actions.dlq, with their original bytes.
 func TestRubbishWithoutEnd(t *testing.T) {
-	testenv.Integration(t) // this test is slow
+	testenv.Release(t, "storms")
 	t.Parallel()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	if err := fabric.FillDeadLetters(c); err != nil {

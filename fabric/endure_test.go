@@ -27,7 +27,7 @@ var (
 // proves L-4: a slow worker is not declared lost. The CPUs are oversubscribed twofold for longer than a lease. Even
 // with the fastest gossip profile, no worker becomes LOST, and each keeps running its job.
 func TestNoFalseLoss(t *testing.T) {
-	testenv.Integration(t) // this test saturates all CPUs, which would starve other tests
+	testenv.Release(t, "storms")
 	l := newLab(t, loadedTTL, "PROFILE="+*profile)
 	var workers []*labWorker
 	for i := range 3 {
@@ -87,7 +87,8 @@ func (l *lab) newest() entropy.Position {
 // the job was reassigned before that and succeeds in a second attempt.
 func TestLongCuts(t *testing.T) {
 	if *cutFor == 0 {
-		t.Skip("cuts of minutes are for make soak; TestSeveralHosts has those of seconds")
+		testenv.Soak(t) // TestSeveralHosts has cuts of seconds
+		t.Skip("it needs -cut")
 	}
 	h := newHosts(t, "PROFILE="+*profile)
 	h.host("ctl", "br0 10.77.0.1/24")

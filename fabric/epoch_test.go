@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves H-8: if a client reports a higher epoch than the control plane's own, another control plane has taken over.
@@ -81,6 +82,7 @@ func TestSupersededControlPlaneStops(t *testing.T) {
 // proves H-8: a control plane that starts on an outdated copy of a data directory stops when it meets a node that has
 // seen newer events. Once an operator promotes the copy, all nodes follow it and the original stops.
 func TestCopyOfAControlPlane(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir, copied := t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	start := func(dir string) (*fabric.Control, chan error) {

@@ -140,11 +140,8 @@ func (o *outside) ended(n int) {
 // servers are killed and wiped while actions run. The executor's pending results still arrive, and every journaled
 // event is republished.
 func TestExternalClusterEndToEnd(t *testing.T) {
-	testenv.Integration(t) // this test is slow
+	testenv.Release(t, "services")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("three servers take their time")
-	}
 	o := newOutside(t)
 	runWorker(t, o.c)
 	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})

@@ -43,6 +43,7 @@ func (l *lab) workerState(name string) entropy.WorkerState {
 // proves C-1: a worker rejoins gossip after the control plane restarts with a different gossip port. This holds even if
 // the worker has no free slots, and therefore never asks for work.
 func TestFullWorkerFollowsGossip(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
 	l.worker("full", 1)

@@ -14,12 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // proves S-5 attack 28: a control plane refuses to start if its data directory holds another cluster's journal. The
 // error names both clusters, and the journal's events stay as they were.
 func TestForeignJournal(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	home, away := t.TempDir(), t.TempDir()
 	names := map[string]string{}
@@ -57,6 +59,7 @@ func TestForeignJournal(t *testing.T) {
 
 // proves S-5 attack 30: thousands of failed logins are throttled, write nothing to the journal, and do not lock out valid clients.
 func TestFloodOfWrongLogins(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{Bus: fabric.BusConfig{Off: true}})
 	admin := adminOf(t, c)
@@ -124,6 +127,7 @@ func TestFloodOfWrongLogins(t *testing.T) {
 // proves S-3, S-5 attack 9: an unsigned call with a worker's key is refused, even after a restart of the control plane,
 // unless --signed-workers is off.
 func TestSignedWorkerAfterRestart(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	data, dir := t.TempDir(), t.TempDir()
 	for _, signed := range []string{"", "", "off"} {

@@ -16,6 +16,7 @@ import (
 // proves E-1, P-1: every acknowledged event is in the ledger exactly once, although the control plane is killed
 // repeatedly during ingestion.
 func TestIngestIsKilled(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 5*time.Second)
 	c := l.client()

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -51,6 +52,7 @@ func (l *lab) joinGossip(k identity.Keyring) error {
 // takes effect, so a crash of the control plane only delays the rotation. An offline worker gets the new key when it
 // returns, and a node with only the old key is refused.
 func TestKeyRotation(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
 	stay, away := l.worker("stay", 1), l.worker("away", 1)
@@ -119,6 +121,7 @@ func TestKeyRotation(t *testing.T) {
 // proves C-2: a control plane that has lost the cluster key reports the missing file, and workers that have joined
 // fetch the new key automatically.
 func TestLostClusterKey(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "PROFILE=fast")
 	w := l.worker("stay", 1)
@@ -172,6 +175,7 @@ func TestKeyRotationGoesOnWithout(t *testing.T) {
 // proves S-2, C-2: a worker whose key is revoked is refused at once, even with a join token or after a restart. It is
 // told why, does not get the new cluster key, and delays a rotation only while it still counts as alive.
 func TestRevokedWorker(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 3*time.Second, "PROFILE=fast")
 	stay, gone := l.worker("stay", 1), l.worker("gone", 1)

@@ -99,6 +99,7 @@ func (h *hosts) mdnsSocket(host string) net.PacketConn {
 // --no-discovery they see nothing. If a worker's own discovery broadcasts are blocked, it queries the address that mDNS
 // advertises. The control plane must still authenticate itself there.
 func TestBrowsersSeeTheControlPlane(t *testing.T) {
+	testenv.Release(t, "services")
 	t.Parallel()
 	h := newHosts(t)
 	h.host("ctl", "br0 10.77.0.1/24")

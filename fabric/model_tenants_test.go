@@ -21,6 +21,7 @@ import (
 // proves S-1: two tenants reuse the names of jobs, schedules, secrets, actions and users across
 // prunes, removals, restarts, restores and failovers. Neither reads or changes anything of the other's.
 func TestTenantModel(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	testenv.SkipUnderRace(t)
 	for seed := *modelSeed; seed < *modelSeed+*modelSeeds; seed++ {

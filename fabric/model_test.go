@@ -36,6 +36,7 @@ const oneDay = 24 * time.Hour
 // the retention policy protects may be removed, and no job's outcome may change. Every backup that reported success
 // must restore completely, unless backup.Scrub reports it as damaged.
 func TestModel(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for seed := *modelSeed; seed < *modelSeed+*modelSeeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -47,6 +48,7 @@ func TestModel(t *testing.T) {
 
 // proves P-4: the same as [TestModel], with the backups on a real S3 server.
 func TestModelOnSeaweedFS(t *testing.T) {
+	testenv.Release(t, "services")
 	testenv.SkipUnderRace(t)
 	s3 := seaweedtest.New(t, "..")
 	s3.Start()
@@ -72,6 +74,7 @@ func (m *model) walk(n int, steps ...func()) {
 // nothing is pruned and all members count as canceled. Once the pin is removed, the members and the array itself are
 // pruned.
 func TestPruneLargeArray(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	testenv.SkipUnderRace(t)
 	m := newModel(t, 1, t.TempDir(), "")

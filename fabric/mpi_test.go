@@ -30,17 +30,21 @@ func firstStarts(command string) entropy.JobSpec {
 }
 
 // proves J-13, L-2: mpirun starts its processes on three hosts that have no SSH. One host is cut off in the middle; the
-// other two resume from the checkpoint, and produce the correct result once. The checks that need no partition run on
-// the same hosts first.
+// other two resume from the checkpoint, and produce the correct result once. MPICH runs on the same hosts first.
 func TestMPILosesHost(t *testing.T) {
+	testenv.Release(t, "mpi")
 	t.Parallel()
 	h := threeHosts(t)
-	for _, step := range []struct {
-		name string
-		run  func(*testing.T, *hosts)
-	}{{"shards", shardsOfMembers}, {"rsh", startOnMembers}, {"MPICH", sumWithMPICH}, {"Open MPI", sumLosesHost}} {
-		h.step(step.name, func() { step.run(h.t, h) })
-	}
+	h.step("MPICH", func() { sumWithMPICH(h.t, h) })
+	h.step("Open MPI", func() { sumLosesHost(h.t, h) })
+}
+
+// proves J-13: the members of a job on three hosts save a checkpoint together, and start processes on each other.
+func TestMembersOnThreeHosts(t *testing.T) {
+	t.Parallel()
+	h := threeHosts(t)
+	h.step("shards", func() { shardsOfMembers(h.t, h) })
+	h.step("rsh", func() { startOnMembers(h.t, h) })
 }
 
 // shardsOfMembers runs a multi-node job whose members have different resource requirements. Each member saves its own

@@ -59,6 +59,7 @@ func shell(t *testing.T, dir, script string) string {
 // proves: the mission statement's example request, sent with "nats pub", reaches the shell executor of
 // docs/actions/writing-an-executor.md unchanged. The executor runs it, and a viewer receives the result.
 func TestShellIsAnExecutor(t *testing.T) {
+	testenv.Release(t, "services")
 	needNATS(t)
 	doc, err := os.ReadFile("../docs/actions/writing-an-executor.md")
 	if err != nil {
@@ -141,6 +142,7 @@ func (anybody) User(id string) (bus.Credential, bool) {
 // and is then removed from the stream. An executor without an Entropy token takes over a built-in command by polling
 // that command's queue.
 func TestStrangersOnTheBus(t *testing.T) {
+	testenv.Release(t, "services")
 	needNATS(t)
 	outside, err := bus.Start(t.Context(), bus.Config{Name: "outside", Dir: t.TempDir(), Listen: "127.0.0.1:0", Users: anybody{}, Logger: testLogger()})
 	if err != nil {

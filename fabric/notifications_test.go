@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // hookPath is the secret part of the webhook's URL.
@@ -216,6 +217,7 @@ func TestTheAlarmOfAFailingWorkerQuotesTheError(t *testing.T) {
 }
 
 func TestAFrozenTargetDelaysNoOther(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, noBus := range []bool{false, true} {
 		var calls atomic.Int32

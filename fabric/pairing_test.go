@@ -21,6 +21,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // pairingWorker opens a worker without a token. The first channel receives each pairing code, and the second the result
@@ -41,6 +42,7 @@ func pairingWorker(t *testing.T, dir, server string) (codes <-chan fabric.Pairin
 // proves C-1: a worker without a token joins only once its pairing code is approved. The journal records the approver,
 // and the worker needs no code after a restart.
 func TestPairing(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{TLS: true, TrustLAN: true})
 	admin, dir := adminOf(t, c), t.TempDir()
@@ -191,6 +193,7 @@ func TestWorkerWithoutAJoinToken(t *testing.T) {
 
 // proves C-1: a worker cannot join without a token unless --trust-lan is set, and never over plain HTTP.
 func TestNoPairing(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c, _ := startControl(t, fabric.ControlConfig{TLS: true})
 	_, opened, _ := pairingWorker(t, t.TempDir(), c.URL())

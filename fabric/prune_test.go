@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -19,6 +20,7 @@ import (
 // jobs that are pinned, awaited by others, unfinished, or covered by another rule. The remaining journal is intact,
 // even after a restart.
 func TestRetention(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second)
 	l.worker("w1", 4)

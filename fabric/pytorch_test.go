@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var torchPython = flag.String("torch", "", "Python interpreter that has PyTorch; without it TestPyTorchThroughCuts is skipped")
@@ -52,7 +53,8 @@ func trainingCuts(l *lab) []trainingCut {
 // proves J-13: the manual's training loop survives 20 injected failures, and ends with the weights of an uninterrupted run.
 func TestPyTorchThroughCuts(t *testing.T) {
 	if *torchPython == "" {
-		t.Skip("it needs -torch; make soak runs it")
+		testenv.Soak(t)
+		t.Skip("it needs -torch")
 	}
 	l := newLab(t, 3*time.Second, "NO_DISCOVERY=1")
 	workers := map[entropy.WorkerID]*labWorker{"w1": l.worker("w1", 1), "w2": l.worker("w2", 1)}

@@ -10,12 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves P-4 (upgrades): a worker of each earlier release works with the current control plane, and the current worker
 // with a control plane of each earlier release. In each combination, jobs deliver their output and artifacts, and a
 // running job can be canceled.
 func TestReleaseBefore(t *testing.T) {
+	testenv.Release(t, "upgrades")
 	t.Parallel()
 	for _, commit := range program.Releases {
 		for _, old := range []string{"worker", "control"} {

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -102,6 +103,7 @@ func TestPromoteOvertakesWhatWasSeen(t *testing.T) {
 // proves P-4, H-8: a worker that joined after a backup was made can rejoin when that backup is restored, and again when
 // the same backup is restored a second time.
 func TestRestoreTwice(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, 15*time.Second, "HEARTBEAT=200ms")
 	from := backUp(t, l.path("control"))
@@ -125,6 +127,7 @@ func TestRestoreTwice(t *testing.T) {
 // generation of epochs and skips ahead in the job numbers, and the later migration must preserve both changes. A drill
 // (a trial restore) leaves no files behind.
 func TestRestoreKeepsTheFormat(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, release := range []string{"9d1e97c", "ledger-6"} {
 		old, dir, scratch := t.TempDir(), t.TempDir(), t.TempDir()
@@ -156,6 +159,7 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 // to the same location, where it could push out the newer backups. Each directory restored from the first backup can
 // itself be backed up, even in an old format.
 func TestStaleDirectoryIsRefused(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	ctx, unpacked := t.Context(), t.TempDir()
 	if out, err := exec.Command("tar", "--no-same-owner", "-xzf", filepath.Join("testdata", "stored", "9d1e97c", "data.tar.gz"), "-C", unpacked).CombinedOutput(); err != nil {
@@ -265,6 +269,7 @@ func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
 
 // After a restore, the stream of anomalies is refilled from the ledger.
 func TestARestoreRefillsTheAnomalies(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	cfg := fabric.ControlConfig{DataDir: t.TempDir(), NoDiscovery: true, Bus: fabric.BusConfig{Listen: "127.0.0.1:0"}}
 	c, stop := runBusControl(t, cfg)

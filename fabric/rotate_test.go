@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -52,6 +53,7 @@ func ended(t *testing.T, closed <-chan time.Time, after time.Time) {
 // one is refused with a specific error, and its streams close. Revocation invalidates both. The token
 // file holds the new secret.
 func TestRotatedToken(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c, stop := startControl(t, fabric.ControlConfig{DataDir: dir})

@@ -207,6 +207,7 @@ func TestSurpriseBecomesAction(t *testing.T) {
 // proves E-5: the control plane is killed repeatedly while it detects anomalies. For each anomaly, the rule still makes
 // exactly one suggestion and one action, which submits one job.
 func TestRulesAreKilled(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "rules.yaml")
 	const text = `

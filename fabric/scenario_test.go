@@ -53,6 +53,7 @@ func TestWorkerKilled(t *testing.T) {
 // proves L-6: a deadlocked executor renews no leases, even if its agent is healthy. Its job is lost within the TTL plus
 // one heartbeat interval.
 func TestDeadlockedExecutor(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newLab(t, shortTTL)
 	c := l.client()

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // wanted lists the secrets to search for, in plain text or in base64, which JSON uses for bytes.
@@ -52,6 +53,7 @@ func (w wanted) below(t *testing.T, dir string) {
 // proves S-5: a job can read its secrets, but they appear in no file of the control plane or worker, and in no log,
 // event, API response or message, during or after the run.
 func TestSecretsAreNowhere(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir, outside := t.TempDir(), t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))

@@ -172,6 +172,7 @@ func TestFenceCarriesNoCredential(t *testing.T) {
 // proves P-7, H-8: a restarted standby keeps its copy when the control plane has come back from
 // an older snapshot, and that control plane stops.
 func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir, snapshot, copied := t.TempDir(), filepath.Join(t.TempDir(), "snapshot"), t.TempDir()
 	// run starts a control plane, and a standby with a new client. Stop returns the control plane's error.

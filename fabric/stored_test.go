@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -22,6 +23,7 @@ import (
 // proves P-4 (migrations): data directories of earlier releases open without loss. Each directory in testdata/stored is named
 // after a release's commit. It holds the data that the release left after kill -9, and the release's own listings of that data.
 func TestOpensWhatWasStored(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	releases, err := os.ReadDir(filepath.Join("testdata", "stored"))
 	if err != nil {
@@ -133,6 +135,7 @@ func eachStoredPair(t *testing.T, test func(t *testing.T, dir string)) {
 // proves P-4 (upgrades): an encrypted backup made by an earlier release can be restored. A job from that backup then
 // runs with its stored file tree, including a symlink and an executable file.
 func TestRestoresStoredEncryptedBackup(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	eachStoredPair(t, func(t *testing.T, dir string) {
 		l := &lab{t: t, dir: t.TempDir(), listen: "127.0.0.1:0", ttl: time.Minute, env: []string{"NO_DISCOVERY=1"}}
@@ -185,6 +188,7 @@ func TestReadsStoredPair(t *testing.T) {
 
 // proves P-4 (upgrades): an unencrypted backup made by an earlier release can be restored.
 func TestRestoresStoredBackup(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, release := range []string{"fcf6d0ad", "22915cdb"} {
 		dir := t.TempDir()

@@ -12,11 +12,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves P-4 (upgrades): users continue the work that release 0.4.0 stored, with its tokens, files, secrets, messages,
 // saved states and shipped directories.
 func TestContinuesStoredWork(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const release = "22915cdb"
 	bed := testbed.New(t)

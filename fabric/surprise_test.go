@@ -92,6 +92,7 @@ func findings(t *testing.T, in entropy.IngestService) map[string]int {
 // proves E-3, E-5, P-1: a control plane that is killed repeatedly while it learns ends with the same models and
 // findings as an undisturbed one, without duplicates.
 func TestAnalyzerIsKilled(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	items := suppliers()
 	alone := openControl(t)
@@ -132,6 +133,7 @@ func TestAnalyzerIsKilled(t *testing.T) {
 // proves E-4, E-5, I-3: a running fabric lists anomalies, most surprising first, with a series that explains each. The
 // results are the same over HTTP and in process.
 func TestSurprises(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := openControl(t)
 	importAll(t, c.Ingest(), suppliers(), func(int) {})
@@ -237,6 +239,7 @@ func TestNoAnalyzer(t *testing.T) {
 // proves E-5, A-1: every anomaly that the analyzer finds is published on the bus, even if it was found while the bus
 // was off. The subject names the kind of entity, and the headers carry the event's ID.
 func TestFindingsOnTheBus(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	open := func(b fabric.BusConfig) (*fabric.Control, func()) {
@@ -299,6 +302,7 @@ func TestFindingsOnTheBus(t *testing.T) {
 // proves E-4: the analyzer reports a step that does not happen within its usual time. It detects this by the wall
 // clock, without any further event arriving.
 func TestAStepVanishes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := openControl(t)
 	var items []json.RawMessage

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -111,6 +112,7 @@ func TestTLSOffLoopback(t *testing.T) {
 // proves S-3: a non-loopback address serves plain HTTP only on request, and its tokens record that. A data directory
 // can switch to TLS and back.
 func TestInsecureAndBack(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	var before string
@@ -155,6 +157,7 @@ func TestBareTokenFile(t *testing.T) {
 // it with the same key gives the same answer, even after a restart. The limit on uses is never exceeded, and each
 // refusal has a hint and is journaled.
 func TestJoinToken(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c, stop := startControl(t, fabric.ControlConfig{DataDir: dir, TLS: true})
@@ -410,6 +413,7 @@ func mustTicket(t *testing.T, c *fabric.Control) entropy.Ticket {
 // proves C-1: a worker that has joined one cluster refuses the token and the control plane of another, with an error
 // that identifies the cluster. It can join the other once its identity is deleted.
 func TestLoyalWorker(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	first, stop := startControl(t, fabric.ControlConfig{})
 	second, _ := startControl(t, fabric.ControlConfig{})

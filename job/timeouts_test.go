@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/job"
 )
 
 // An actor collects orders until it is idle, and then ships each with a child job. Its first two attempts fail at
 // varying points, and a new order arrives at each failure. Every order must still ship exactly once.
 func TestRetryTimesOutAtTheSamePlace(t *testing.T) {
+	testenv.Integration(t)
 	for name, stop := range map[string]job.ReceiveOption{"idle": job.Idle(0), "childless": job.WhileChildren} {
 		for saves := range 8 {
 			for failures := range 9 {

@@ -9,14 +9,15 @@
 //	follow PREFIX [NAME=VALUE...]   run the command "entropy PREFIX..." that the previous command suggested
 //	follow -later PREFIX [...]      set $HINT to that command instead, to start a server with it
 //	port NAME                       set $NAME to a reserved loopback port
-//	program PATH                    require an outside program, which makes it an integration test
-//	slow                            make it an integration test, to keep make test short
-//	release COMMIT                  require bin/entropy-COMMIT, which makes it an integration test
+//	program PATH                    require an outside program
+//	release COMMIT                  require bin/entropy-COMMIT
+//	quick                           put the script in the quick tier; the default is the integration tier
+//	subject NAME                    put the script in a subject of the release tier
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
-// In integration tests, $STAGE/examples is examples/actors, $STAGE/python has the Python client, and $STAGE/tools has uv.
+// Outside the quick tier, $STAGE/examples is examples/actors, $STAGE/python has the Python client, and $STAGE/tools has uv.
 //
-// The scripts in soak/ download software, and run only with ENTROPY_TEST_SOAK=1, as in make soak.
+// The scripts in soak/ download software, and run only in the soak tier.
 //
 // To run one: go test ./journeys -run TestJourneys/NAME -v.
 package journeys
@@ -40,15 +41,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// integrationOnly matches the scripts that the quick tier skips.
-var integrationOnly = regexp.MustCompile(`(?m)^(release |program |slow$)`)
-
 func TestJourneys(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Fatal("the journeys are running as root")
 	}
-	limit := 5 * time.Minute
-	if os.Getenv("ENTROPY_TEST_SOAK") != "" {
+	limit := 10 * time.Minute // for all scripts together
+	if testenv.TierSoak.Runs() {
 		limit = 25 * time.Minute
 	}
 	testscript.Run(t, testscript.Params{
@@ -56,9 +54,7 @@ func TestJourneys(t *testing.T) {
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(limit)),
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort, "program": requireProgram,
-			"slow": func(ts *testscript.TestScript, _ bool, _ []string) {
-				testenv.Integration(ts.Value(testKey{}).(testing.TB))
-			}},
+			"quick": readBySetup, "subject": readBySetup},
 		Condition: func(name string) (bool, error) {
 			if name != "race" {
 				return false, fmt.Errorf("unknown condition %q", name)
@@ -72,9 +68,7 @@ func TestJourneys(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if !integrationOnly.Match(script) {
-				testenv.Quick(env.T().(testing.TB))
-			}
+			markTier(env.T().(testing.TB), script)
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("PATH", bin+":/usr/bin:/bin")
 			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
@@ -88,6 +82,8 @@ func TestJourneys(t *testing.T) {
 		},
 	})
 }
+
+func readBySetup(*testscript.TestScript, bool, []string) {}
 
 // linkPrograms creates a directory with links to the staged programs, to which a script may add its own.
 func linkPrograms(dir string) error {
@@ -149,7 +145,6 @@ func release(ts *testscript.TestScript, negated bool, args []string) {
 	if negated || len(args) != 1 || !ok {
 		ts.Fatalf("usage: release COMMIT")
 	}
-	testenv.Integration(t)
 	if _, err := os.Stat(filepath.Join(stage, "bin", "entropy-"+args[0])); err != nil {
 		testenv.Missing(t, "%v", program.ErrNoHistory)
 	}

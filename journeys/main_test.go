@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -34,6 +33,7 @@ func TestMain(m *testing.M) {
 	if stage != "" {
 		os.Exit(leftovers.Run(m))
 	}
+	flag.Parse()
 	if err := runOnStage(); err != nil {
 		fmt.Fprintln(os.Stderr, "journeys:", err)
 		os.Exit(1)
@@ -99,7 +99,7 @@ func fillStage(dir string) error {
 	for _, name := range scripts {
 		files[name] = name
 	}
-	if os.Getenv("ENTROPY_TEST_SOAK") != "" {
+	if testenv.TierSoak.Runs() {
 		slow, _ := filepath.Glob("soak/*.txtar") // the pattern is valid
 		for _, name := range slow {
 			files[filepath.Base(name)] = name
@@ -109,7 +109,7 @@ func fillStage(dir string) error {
 		return err
 	}
 	for _, name := range []string{"uv", "../bin/tools/uv/bin/uv"} { // the second is from scripts/install-test-tools
-		if uv, err := exec.LookPath(name); err == nil && testenv.Tier() != testenv.TierQuick {
+		if uv, err := exec.LookPath(name); err == nil && testenv.TierIntegration.Runs() {
 			files["tools/uv"] = uv
 		}
 	}
@@ -132,23 +132,16 @@ func fillStage(dir string) error {
 
 // addReleases adds to files the binaries of the earlier releases that the selected scripts require.
 func addReleases(files map[string]string) error {
-	if testenv.Tier() == testenv.TierQuick {
-		return nil
-	}
-	flag.Parse()
-	_, pattern, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
-	selected, err := regexp.Compile(pattern)
-	if err != nil || strings.Contains(pattern, "/") { // the -run pattern is too complex, so select all scripts
-		selected = regexp.MustCompile("")
-	}
 	var scripts []byte
 	for name, from := range files {
-		if name, ok := strings.CutSuffix(name, ".txtar"); ok && selected.MatchString(name) {
+		if name, ok := strings.CutSuffix(name, ".txtar"); ok {
 			script, err := os.ReadFile(from)
 			if err != nil {
 				return err
 			}
-			scripts = append(scripts, script...)
+			if mayRun(name, script) {
+				scripts = append(scripts, script...)
+			}
 		}
 	}
 	for _, commit := range program.Releases {
@@ -168,7 +161,7 @@ func addReleases(files map[string]string) error {
 // addExamples copies the actor examples and the Python client to dir, and builds the Go examples.
 // Only integration tests use them.
 func addExamples(dir string) error {
-	if testenv.Tier() == testenv.TierQuick {
+	if !testenv.TierIntegration.Runs() {
 		return nil
 	}
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", filepath.Join(dir, "examples", "bin")+"/", "../examples/actors/...")

@@ -161,7 +161,7 @@ func startSlurm(t *testing.T) *cluster {
 	}
 	c := newCluster(t)
 	if out, _ := c.shell("slurmd -V").Output(); !strings.Contains(string(out), " 22.05.") {
-		t.Skipf("the commands follow Slurm 22.05, but this is %s", out)
+		testenv.Missing(t, "the commands follow Slurm 22.05, but this is %s", out)
 	}
 	c.env = append(c.env, "SLURM_CONF="+c.dir+"/slurm.conf")
 	c.write("munge.key", rand.Text()+rand.Text(), nil)

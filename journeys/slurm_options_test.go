@@ -43,7 +43,7 @@ var optionPlaces = []struct{ name, command, script string }{
 // TestEverySlurmOption takes the options of sbatch and srun from Slurm's own programs. Wherever it is written (see
 // optionPlaces), an option must have the effect that testdata/slurm-options.txt lists, or be named in a warning or an error.
 func TestEverySlurmOption(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Release(t, "slurm")
 	t.Parallel()
 	reference, c := startSlurm(t), startEntropy(t, false)
 	c.install("bin/probe", []byte(optionProbe))

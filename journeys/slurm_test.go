@@ -32,9 +32,9 @@ const casesAtOnce = 6
 // workers share the user's directory; in the other, they get a copy of it. The test compares what the scripts print and
 // the files that they leave.
 func TestBesideSlurm(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Release(t, "slurm")
 	t.Parallel()
-	soak := os.Getenv("ENTROPY_TEST_SOAK") != ""
+	soak := testenv.TierSoak.Runs()
 	slurm := startSlurm(t)
 	shared, shipped := startEntropy(t, false), startEntropy(t, true)
 	archive := txtar.Parse(slurmCases)

@@ -4,10 +4,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The tests of internal/tools/compat cover the Go API rules. This test covers the rest of scripts/compat.
 func TestCompat(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newRepo(t)
 	if err := os.CopyFS(filepath.Join(r.dir, "internal/tools/compat"), os.DirFS("../internal/tools/compat")); err != nil {

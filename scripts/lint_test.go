@@ -1,6 +1,10 @@
 package scripts
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
 
 // lint runs scripts/lint with a PATH that has the fake linters and no installer.
 const lint = "PATH=$BIN bash scripts/lint"
@@ -30,6 +34,7 @@ for file in edited.py deleted.py renamed.ts moved.sh; do seq -f "$file %g" 20 >$
 }
 
 func TestLintSelectsNewFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newLintRepo(t)
 	r.must(`
@@ -62,6 +67,7 @@ oxlint: new.mjs new.tsx
 }
 
 func TestLintFails(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newLintRepo(t)
 	r.must("for file in new.py new.ts new.sh; do echo $file >$file; done")
@@ -75,6 +81,7 @@ func TestLintFails(t *testing.T) {
 
 // A missing linter is an error, but only if there is a file for it to check.
 func TestLintWithoutLinters(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newLintRepo(t)
 	r.must(`rm "$BIN/ruff" "$BIN/oxlint"; ` + lint + " python web")

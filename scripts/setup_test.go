@@ -43,6 +43,9 @@ func TestInstallTestTools(t *testing.T) {
 	r.must(asRoot)
 	const install = `PATH=$BIN bash scripts/install-test-tools`
 	r.want(install+` 2>&1 | grep -e '^  chromium' -e 'ran: apt-get install' | cut -c 1-10`, 0, "  chromium\nran: apt-g\n")
+	for arguments, want := range map[string]string{"": "chromium", "mpi": "chromium openmpi-bin", "all": "chromium podman openmpi-bin", "soak": "chromium podman openmpi-bin snakemake"} {
+		r.want(`CI=true `+install+` --dry-run `+arguments+` 2>&1 | grep -oE '^  (chromium|podman|openmpi-bin|snakemake) ' | xargs`, 0, want+"\n")
+	}
 	r.want(`! `+install+` --dry-run 2>&1 | grep ran:`, 0, "")
 	r.must(`printf '#!/bin/sh\necho 1000\n' >"$BIN/id"`)
 	r.want(install, 0, "Nothing was installed")

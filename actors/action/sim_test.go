@@ -12,6 +12,7 @@ import (
 // although messages are duplicated, reordered and dropped, orders are lost, and executors and the control plane are
 // killed.
 func TestTenThousandActions(t *testing.T) {
+	testenv.Integration(t)
 	runs := testenv.Count(1, 10)
 	if testenv.Race {
 		runs = 1

@@ -51,6 +51,7 @@ func ends(all []Observation) time.Time { return all[len(all)-1].At }
 
 // proves E-4: perfectly regular events raise no alarm, over a day or over a month.
 func TestRegularIsSilent(t *testing.T) {
+	testenv.Integration(t)
 	a := New(Config{})
 	var all []Observation
 	for i := range 30 * 24 * 60 {
@@ -285,6 +286,7 @@ func TestBadInput(t *testing.T) {
 // proves E-2: memory stays bounded with ten times as many entities as the limit allows. The least recently active ones
 // are evicted, and the evictions are counted.
 func TestManyEntities(t *testing.T) {
+	testenv.Integration(t)
 	n := testenv.Count(50_000, 200_000)
 	room := n / 10
 	a := New(Config{Series: room, Cases: room, Remember: room / 2})
@@ -309,6 +311,7 @@ func TestManyEntities(t *testing.T) {
 
 // proves that the analyzer is pure: the same events give the same answers, in the same order, regardless of map iteration order.
 func TestSameEventsSameAnswers(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	run := func() (found []Deviation, health Health) {
 		a := New(Config{})

@@ -94,6 +94,7 @@ func TestSurvivalOfAMixture(t *testing.T) {
 
 // proves E-2: a step keeps separate gaps for only a few successors, however many it has.
 func TestBranchesAreBounded(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	a := New(Config{})
 	for i := range 2000 {

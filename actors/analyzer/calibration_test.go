@@ -43,6 +43,7 @@ func claims(seed uint64, from time.Time, days int) (all []Observation) {
 // proves E-4: surprisal is calibrated in every channel. On a stream without changes, at most a fraction 2^-b of the
 // tests report b bits or more, within sampling error.
 func TestBitsAreCalibrated(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	const learned = 28
 	days := testenv.Count(42, 70)

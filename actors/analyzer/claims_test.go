@@ -311,6 +311,7 @@ func checkClaims(t *testing.T, seed int, f *facts) string {
 
 // Every number, time and step in an alarm's sentence agrees with the events, and no alarm reports an improvement.
 func TestAlarmsAreTrue(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	checked := map[string]bool{}
 	for seed := range 132 {

@@ -165,6 +165,7 @@ func TestNoDueTime(t *testing.T) {
 
 // proves E-4: few runs of a punctual job are reported late, even if its start times vary, and none raises an alarm.
 func TestDueFalseAlarms(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	var r *stat.Rand
 	for name, minute := range map[string]func() float64{

@@ -42,6 +42,7 @@ func normal(int) []string { return nil }
 // proves E-4: normal cases raise no alarm. A case with an unusual combination of usual steps is reported when it ends,
 // with the step and its usual behavior. That case is not learned, so the next one like it is reported too.
 func TestOddCases(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	a, r, at := New(Config{}), stat.NewRand(21), monday
 	for _, d := range alarms(tickets(a, r, &at, 8000, normal)) {
@@ -83,6 +84,7 @@ func TestOddCaseIsSaidOnce(t *testing.T) {
 // proves E-3: unusual cases do not silently become normal. They become normal once they make up a third of all cases,
 // or have kept occurring for Config.Adopt.
 func TestOddCasesAreAdopted(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	long := slices.Concat([]string{"open"}, slices.Repeat([]string{"answer"}, 14), []string{"close"})
 	count := func(found []Deviation) (n int) {

@@ -52,6 +52,7 @@ func TestBetaBinomial(t *testing.T) {
 
 // proves E-4, E-7: workers whose failure rate does not change raise no alarm.
 func TestOutcomesAreSilentWhenNormal(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	const workers, days = 20, 14
 	found := 0

@@ -50,6 +50,7 @@ func TestValues(t *testing.T) {
 // proves E-4: noise raises at most three false alarms in 1,000 series-days, even if it is autocorrelated, uneven in
 // spread or periodic.
 func TestValuesOfNoise(t *testing.T) {
+	testenv.Integration(t)
 	series := testenv.Count(4, 20)
 	if testenv.Race {
 		series = 6

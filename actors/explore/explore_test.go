@@ -14,6 +14,7 @@ var configs = append(Scenarios(), Config{Name: "three assignments", Spec: Scenar
 
 // proves INV-1, INV-3, INV-5 to INV-7, INV-10, INV-11, INV-14, INV-17, LIV-1, J-4, J-7, J-10 and J-11 for every reachable state
 func TestEveryState(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // all states stay in memory, so garbage collection frees little
 	for _, cfg := range configs {
@@ -34,6 +35,7 @@ func TestEveryState(t *testing.T) {
 
 // The search detects each disabled safeguard, and reports the shortest path to the violation.
 func TestMutantsAreFound(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // as in TestEveryState
 	for _, m := range []struct {

@@ -64,6 +64,7 @@ func (a *agent) countAhead(ended []entropy.Held, err *entropy.Error) {
 // proves INV-1 to INV-14, LIV-1 and LIV-2 for the real actors, when workers claim ahead and attach
 // output and artifacts to their completions
 func TestHarnessAhead(t *testing.T) {
+	testenv.Integration(t)
 	n := count(testenv.Count(6, 60), 4)
 	total := sum{tally: make(tally.Counts[hard])}
 	each(t, options{seed: *seed, ahead: true, verbose: *show}, n, func(t *testing.T, r *report) {

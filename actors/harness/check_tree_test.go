@@ -38,6 +38,7 @@ var treeStates = []hard{ChildrenAgain, HeardAgain, MailWaited, CancelDescended, 
 // Trees of parent and child jobs finish despite reserved slots, reserved workers and quotas, and keep their invariants
 // under every fault.
 func TestHarnessTrees(t *testing.T) {
+	testenv.Integration(t)
 	n := count(testenv.Count(16, 500), 6)
 	total := sum{tally: make(tally.Counts[hard])}
 	each(t, options{seed: *seed, trees: true, verbose: *show}, n, func(t *testing.T, r *report) {
@@ -57,6 +58,7 @@ func TestHarnessTrees(t *testing.T) {
 
 // Each check of trees catches the fault that it is meant for.
 func TestHarnessTreeMutants(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	for m, want := range map[mutant]string{MailReordered: mailKept, LinksForgotten: cancelDescend} {
 		t.Run(string(m), func(t *testing.T) {

@@ -138,6 +138,7 @@ func (h *host) recall(through uint64) {
 
 // proves INV-1 to INV-14, J-14, LIV-1 and LIV-2 for the real actors, when some workers take grants
 func TestHarnessGrants(t *testing.T) {
+	testenv.Integration(t)
 	n := count(testenv.Count(12, 60), 4)
 	total := sum{tally: make(tally.Counts[hard])}
 	each(t, options{seed: *seed, grants: true, verbose: *show}, n, func(t *testing.T, r *report) {

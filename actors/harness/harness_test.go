@@ -17,7 +17,7 @@ import (
 
 var (
 	seed      = flag.Uint64("seed", 1, "the seed of the first history")
-	histories = flag.Int("histories", 0, "how many histories to run; 0 means 500, 24 in make test, and 20 under the race detector")
+	histories = flag.Int("histories", 0, "how many histories to run; 0 means 24, 500 in make soak, and 20 under the race detector")
 	show      = flag.Bool("show", false, "log the whole trace of every history")
 )
 
@@ -167,6 +167,7 @@ func firstDifference(a, b []string) string {
 
 // proves that the checker detects each safeguard disabled in the journal, the network or a worker within 200 histories.
 func TestHarnessMutants(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	began := time.Now()
 	t.Run("each", func(t *testing.T) {

@@ -40,6 +40,7 @@ func faultLines(faults []Fault) string {
 
 // proves INV-1 to INV-14 and INV-17 to INV-20, LIV-1 to LIV-5, J-3 to J-8, J-10 to J-12, J-14, J-16, L-1 to L-7, W-2 to W-5, W-8, H-1 to H-3, H-9, H-12 and H-13 in virtual time
 func TestHistories(t *testing.T) {
+	testenv.Integration(t)
 	measured(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a history is garbage when it is over
 	n := histories(250, 4000)                         // "make soak" runs new seeds for a given duration
@@ -72,6 +73,7 @@ func TestRetryWaitIsNotAViolation(t *testing.T) {
 // The checker detects each mutant (a disabled safeguard) within 1,000 simulations. Every invariant except Crash and
 // IncarnationRises must be the one that catches at least one mutant, which shows that its check works.
 func TestMutantsAreCaught(t *testing.T) {
+	testenv.Integration(t)
 	measured(t)
 	testenv.SkipUnderRace(t)
 	first, caught := make(map[string]bool), 0

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // registrations is a control plane that records the container label of every registration.
@@ -90,6 +91,7 @@ func imageJob() entropy.JobSpec {
 // proves W-8, W-6: an agent killed with kill -9 leaves a container running; the
 // next one reports its end, its log and its artifacts once.
 func TestAgentKilledBesideContainer(t *testing.T) {
+	testenv.Release(t, "containers")
 	containertest.Podman(t)
 	dir := t.TempDir()
 	f := newFabric(t)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/internal/format/fastjson"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves P-2 (one form of what is journaled): the journal's encoder produces the same bytes as encoding/json for any
@@ -28,6 +29,7 @@ func TestEncodesAsEncodingJSON(t *testing.T) {
 
 // Events, records and messages decode as they do with encoding/json, even if the input is corrupt.
 func TestDecodesAsEncodingJSON(t *testing.T) {
+	testenv.Integration(t)
 	for seed := range uint64(80) {
 		r := &filler{rand.New(rand.NewPCG(seed, 9)), float64(1+seed%4) / 4}
 		decodesAsJSON[Assignment](t, r)

@@ -8,10 +8,12 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves J-10: an array has the same spec size limit whether or not it expands lazily.
 func TestArraySpecLimit(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, c := range []struct {
 		members, env, after int

@@ -28,6 +28,7 @@ func TestJobProperties(t *testing.T) {
 // This test checks the properties of TestJobProperties on more random jobs than the rapid library tries, with fixed seeds.
 // proves J-1, J-2, J-3, J-4, J-6, J-7, P-2
 func TestJobPropertiesSeeded(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	seen := make(map[string]int)
 	for seed := range uint64(1100) {

@@ -18,6 +18,7 @@ import (
 
 // proves J-1: the reference page on states is generated from the transition tables.
 func TestLifecycleDoc(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	var b strings.Builder
 	b.WriteString(`# States of jobs, workers and actions

@@ -128,6 +128,7 @@ func (r *several) end() {
 // proves J-16: the members of a multi-node job always start and end together, an attempt counts as at most one failure
 // or loss, and no attempt starts while a process of the previous one may be alive.
 func TestMembersProperties(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	seen := make(map[string]int)
 	for seed := range uint64(300) {

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves S-5 attack 21: two thousand connections that never finish their request do not block other clients, and the
 // server closes each of them.
 func TestThousandsOfSlowConnections(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	w, _ := memoryWorld(t)
 	slow := make([]net.Conn, 2000)

@@ -79,7 +79,7 @@ func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 // proves A-1, P-1 for an external bus: in a three-node cluster with every stream on all nodes, one node is killed while
 // events and requests are published. All messages are stored in order, and retries are deduplicated.
 func TestExternalCluster(t *testing.T) {
-	testenv.Integration(t) // this test is slow
+	testenv.Release(t, "services")
 	t.Parallel()
 	servers, urls := startCluster(t, 3)
 	// A request can time out while the new streams elect their leaders, so retry as the control plane does.

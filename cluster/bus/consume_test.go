@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // consumeAll consumes a stream with h in the background until the test ends.
@@ -28,6 +29,7 @@ func consumeAll(t *testing.T, b *Bus, stream, durable string, h Handler, options
 // proves A-1: every message acknowledged to the publisher is consumed, even across a server restart. Messages arrive in
 // order, except for redeliveries.
 func TestRestartWhileConsuming(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	b := start(t, Config{})
 	const n = 300
@@ -94,6 +96,7 @@ func TestDuplicatesAreDropped(t *testing.T) {
 // proves A-4: a malformed message becomes a dead letter with its data and the reason. So does a message whose handler
 // fails or panics too often. A message that is only postponed never does.
 func TestDeadLetters(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	b := start(t, Config{})
 	var mu sync.Mutex

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // anyHistory is a fake journal history that contains every position.
@@ -84,6 +85,7 @@ func (l *failoverLab) awaitBookmark(id string) {
 }
 
 func TestEveryDeliverPolicySurvivesAFailover(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newFailoverLab(t)
 	l.publish(1, 10)
@@ -127,6 +129,7 @@ func TestEveryDeliverPolicySurvivesAFailover(t *testing.T) {
 }
 
 func TestAConsumerResumesAtItsFirstUnacknowledgedEvent(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	l := newFailoverLab(t)
 	l.publish(1, 6)

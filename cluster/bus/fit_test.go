@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves I-4: the streams are sized to fit a server with 1 GiB, and keep that size when the control plane restarts. If
@@ -58,6 +59,7 @@ func TestClusterOfTwo(t *testing.T) {
 
 // proves I-4: on three servers of 1 GiB each, all streams are created, and together they fit.
 func TestSmallCluster(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	servers, urls := startCluster(t, 3)
 	b := start(t, Config{URL: urls, User: "control", Password: "secret", Patient: true})

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves H-4, H-5: every event is published on its subject once, in order, with its journal position. Action events
@@ -159,6 +160,7 @@ func TestAnotherEpoch(t *testing.T) {
 
 // proves H-4: delivery fails while the server is down, and resumes after the last stored event once the server is back.
 func TestSinkOverARestart(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	b := start(t, Config{})
 	s := NewSink(b, epoch(1))
@@ -329,6 +331,7 @@ func TestWordsOnTheWay(t *testing.T) {
 
 // proves H-4: a stream that is corrupt on the server's disk is recreated and refilled with every event.
 func TestDamagedStream(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := t.TempDir()
 	b := start(t, Config{Dir: dir})
@@ -372,6 +375,7 @@ func TestRefusalInTheMiddle(t *testing.T) {
 // The sink writes large batches directly to the connection as NATS protocol frames. The stored messages must equal
 // those sent through the NATS client, even while the client is publishing other messages.
 func TestFramedFactsAreTheSame(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	events := facts(1, 600)
 	for i := range events {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var (
@@ -69,6 +70,7 @@ func TestFind(t *testing.T) {
 
 // proves C-1: a control plane that listens only on loopback is found when no other one replies.
 func TestFindOnThisMachine(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	cfg := asking(answererFor(t, net.IPv4(127, 0, 0, 1), nil))
 	cfg.Also, cfg.Cluster = nil, "none" // no mDNS advert matches this cluster ID

@@ -13,10 +13,12 @@ import (
 
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves A-3: the SDK passes the suite that the examples in other languages pass.
 func TestConformance(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	executortest.Conformance(t, func() *exec.Cmd { return exec.Command(os.Args[0]) })
 }

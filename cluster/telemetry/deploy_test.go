@@ -58,6 +58,7 @@ func TestDeployedNames(t *testing.T) {
 
 // proves O-3: Prometheus accepts the alert rules, and they fire as expected.
 func TestAlertRules(t *testing.T) {
+	testenv.Release(t, "services")
 	promtool := testenv.Program(t, "promtool")
 	for _, args := range [][]string{{"check", "rules", "entropy.rules.yml"}, {"test", "rules", "entropy.rules.test.yml"}} {
 		cmd := exec.Command(promtool, args...)

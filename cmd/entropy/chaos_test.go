@@ -11,11 +11,13 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/faults"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves H-8 by hand, as the owner of a lab would: a chaos script kills and restarts a worker, its job runs again, and
 // the report compares the measured cost with a simulation's.
 func TestChaos(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir, data := t.TempDir(), t.TempDir()
 	r := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--no-discovery", "--no-gossip", "--no-bus", "--lease-ttl", "3s", "--heartbeat", "1s")
@@ -60,6 +62,7 @@ func TestChaos(t *testing.T) {
 
 // proves that a suspended node resumes after Heal, and that the disk-full fault refuses to fill the system disk.
 func TestFaults(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	data := t.TempDir()
 	startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--no-discovery", "--no-gossip", "--no-bus")

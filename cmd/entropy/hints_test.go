@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // notFollowed lists the commands that hints in messages suggest, but that no end-to-end script in journeys/ runs from
@@ -41,6 +43,7 @@ var notFollowed = map[string]string{
 // TestHintsAreFollowed checks the commands that hints in messages suggest. For each, an end-to-end script in journeys/
 // must trigger such a hint and run the command. With -v the test lists the hints.
 func TestHintsAreFollowed(t *testing.T) {
+	testenv.Integration(t)
 	root := rootCommand(newBench(t).app)
 	hints, named := 0, map[string][]string{}
 	eachText(t, isHelp, func(at token.Position, text string) {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -208,9 +207,6 @@ type reader struct {
 
 // read runs the commands of a page, in a fresh directory.
 func (l *manualLab) read(t *testing.T, page string, commands []statement) {
-	if !slices.ContainsFunc(commands, func(c statement) bool { return outsideProgram.MatchString(c.text) }) {
-		testenv.Quick(t)
-	}
 	for _, c := range commands {
 		for _, name := range outsideProgram.FindAllString(c.text, -1) {
 			testenv.Program(t, strings.Replace(name, "pkill", "pgrep", 1)) // the stand-in for pkill calls pgrep
@@ -230,7 +226,7 @@ func (l *manualLab) read(t *testing.T, page string, commands []statement) {
 	}
 }
 
-// outsideProgram matches external programs. A page whose commands use one of them is run as an integration test.
+// outsideProgram matches the external programs that a page may need.
 var outsideProgram = regexp.MustCompile(`\b(python3|curl|jq|pgrep|pkill)\b`)
 
 // prints matches a comment that gives a command's expected final output, such as "# prints 42, the answer".

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The manual consists of every Markdown page in the repository. Its commands appear in shell blocks, after "$ " in text
@@ -176,9 +178,7 @@ var calls = regexp.MustCompile(`(?:^|[\s(;|])(?:bin/)?(entropy )`)
 // those in which two users share a cluster and each gets their own results. Commands in notRun and in the prose are
 // only checked for unknown subcommands and flags.
 func TestTheManual(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	t.Parallel()
 	names, text := pages(t)
 	unused := maps.Clone(notRun)
@@ -223,9 +223,7 @@ func TestTheManual(t *testing.T) {
 			t.Run(name, func(t *testing.T) { l.read(t, name, byPage[name]) })
 		}
 	}
-	t.Run("counts", func(t *testing.T) { // reported as a skip, so that the counts appear in the final test summary
-		t.Skipf("%d of the manual's commands are not run; %d run here, %d in other tests, and %d in the prose are checked for spelling", none, run, others, inProse)
-	})
+	t.Logf("%d of the manual's commands are not run; %d run here, %d in other tests, and %d in the prose are checked for spelling", none, run, others, inProse)
 }
 
 var (
@@ -236,6 +234,7 @@ var (
 
 // proves that every link between pages leads to a file, and to a heading that is there.
 func TestLinksOfTheManual(t *testing.T) {
+	testenv.Integration(t)
 	names, text := pages(t)
 	for _, name := range names {
 		_, prose := statements(t, name, text[name])

@@ -12,15 +12,14 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves C-1 as two people do it: a worker without a token shows a code, an admin enters the code, and the worker then
 // runs jobs. The console's address is printed, and with --no-open the command exits even if the control plane serves
 // TLS.
 func TestPairByHand(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	data := t.TempDir()
 	r := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--tls", "--trust-lan", "--no-discovery", "--no-gossip")
 	b := r.client(t, data)

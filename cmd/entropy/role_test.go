@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestMain cleans up leftover processes and files, however the tests end.
@@ -91,9 +92,7 @@ func supervisors(t *testing.T, data string) (pids []string) {
 // is lost and the job runs only once. A second `entropy up` on the same directory is refused. Ctrl-C shuts down cleanly
 // and leaves no process behind.
 func TestUpAsAProcess(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--slots", "2")
 	gate := filepath.Join(openDir(t), "go")
@@ -131,9 +130,7 @@ func TestUpAsAProcess(t *testing.T) {
 // proves P-2 and W-7 as a person checks them: verify finds no problem after a clean shutdown, refuses to run while the
 // control plane is running, and reports a corrupt blob and a missing artifact.
 func TestVerifyAsAPersonDoes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--slots", "2")
 	b := r.client(t, data)

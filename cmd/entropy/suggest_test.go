@@ -15,11 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves J-9, I-3: every command suggested in a hint, explanation or note exists, and accepts the suggested flags and
 // values. The test extracts the suggestions from the source code, so that it misses none.
 func TestSuggestedCommandsWork(t *testing.T) {
+	testenv.Integration(t)
 	found, root := 0, rootCommand(newBench(t).app)
 	eachText(t, func(ast.Node) bool { return false }, func(at token.Position, text string) {
 		for _, command := range suggested(root, text) {

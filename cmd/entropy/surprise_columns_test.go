@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // orderTable returns a table of 300 orders in March, with three steps each. The row argument is a template: ROW, ORDER,
@@ -24,6 +26,7 @@ func orderTable(header, row string) string {
 // `entropy surprise` prints which CSV columns it took for the time, the step and the case ID. If a guess is doubtful or
 // rows were skipped, it must not report "no anomalies".
 func TestColumnGuesses(t *testing.T) {
+	testenv.Integration(t)
 	const iso = "{2006-01-02 15:04:05}"
 	for _, tt := range []struct {
 		header, row, flags, note string

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // display collects a program's terminal output.
@@ -87,6 +88,7 @@ func onTerminal(t *testing.T, r *role, data string, args ...string) (*os.File, *
 // proves O-3: on a real terminal, top switches between jobs, workers and a log with single keys, asks for confirmation
 // before it cancels, and restores the terminal on exit. The wait command shows its progress.
 func TestOnATerminal(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--no-discovery", "--no-gossip", "--slots", "2", "--name", "lab-1")

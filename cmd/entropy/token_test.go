@@ -11,15 +11,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves C-1, S-2, S-3 by hand, as a person would: a worker joins a TLS control plane with a single-use token and runs
 // a job. A second worker, and one with a revoked token, are told why they cannot join. The worker's identity can be
 // shown and deleted.
 func TestJoinAsAPersonDoes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	data, mine := t.TempDir(), t.TempDir()
 	r := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--tls")
 	if !strings.HasPrefix(r.url, "https://") {

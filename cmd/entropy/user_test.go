@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // signIn returns a CLI that has its own home directory and has logged in with the token.
@@ -24,9 +25,7 @@ func (r *role) signIn(t *testing.T, token string) *bench {
 // proves S-1: two users log in to one cluster and get their own results. Neither can see or control the other's jobs
 // until an admin allows it.
 func TestTwoPeople(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
+	testenv.Integration(t)
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
 	admin := r.client(t, data)

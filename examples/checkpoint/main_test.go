@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestMain cleans up after the tests, however they end.
@@ -16,6 +17,7 @@ func TestMain(m *testing.M) {
 
 // proves H-10, J-13: the example behaves exactly as its README says: the job is killed midway and resumes from its checkpoint.
 func TestCheckpointExample(t *testing.T) {
+	testenv.Integration(t)
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)

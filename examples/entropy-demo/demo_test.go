@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // demoVariable makes the test binary run the demo, which saves linking a second program.
@@ -26,9 +27,7 @@ func TestMain(m *testing.M) {
 // proves E-1, E-4, E-5, E-8, A-6: "make demo-entropy" succeeds on generated latencies, and fails if an expected step
 // does not happen. The test does not wait for Entropy to judge whether the restart helped, because that takes a minute.
 func TestTheDemonstration(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a control plane and a worker")
-	}
+	testenv.Integration(t)
 	play := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		demo := exec.Command(os.Args[0], append([]string{"-entropy", program.Entropy(t), "-verdict=false", "-timeout", "3m"}, args...)...)

@@ -17,6 +17,7 @@ import (
 // proves A-3: an executor with the official client for Node.js follows the protocol of
 // docs/actions/writing-an-executor.md.
 func TestConformance(t *testing.T) {
+	testenv.Release(t, "services")
 	testenv.Program(t, "node")
 	testenv.Program(t, "npm")
 	if err := exec.Command("node", "-e", "process.exit(Number(process.versions.node.split('.')[0]) < 20 ? 1 : 0)").Run(); err != nil {

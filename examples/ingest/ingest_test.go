@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestMain leaves nothing behind, however the tests end.
@@ -49,9 +50,7 @@ func (s *shop) want(got, want string) {
 // proves E-1: the example's rules and files behave as the README says, and values that must be hashed never reach the
 // disk in plain text.
 func TestIngest(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds the program and starts processes")
-	}
+	testenv.Integration(t)
 	s := &shop{Bed: testbed.New(t), t: t}
 	s.Copy(".")
 	s.start("rules.yaml")

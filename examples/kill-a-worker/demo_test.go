@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 // proves the whole of make demo on a smaller batch: W-4, W-5, P-1, J-4, L-7.
 // The program itself fails on any deviation.
 func TestTheDemonstration(t *testing.T) {
-	testenv.Quick(t)
+	testenv.Integration(t)
 	if testing.Short() {
 		t.Skip("it starts four processes and a batch")
 	}

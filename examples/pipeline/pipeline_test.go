@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestMain leaves nothing behind, however the tests end.
@@ -16,9 +17,7 @@ func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 // proves J-10, J-15: the job file and the script do what the README
 // says, with real processes.
 func TestPipeline(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds the program and starts two processes")
-	}
+	testenv.Integration(t)
 	bed := testbed.New(t)
 	bed.Copy(".")
 	bed.Up("--slots 3")

@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // A custom policy can be written outside this repository: the test builds and runs the example in a separate module.
 func TestOutsideTheCheckout(t *testing.T) {
+	testenv.Integration(t)
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

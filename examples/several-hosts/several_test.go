@@ -25,6 +25,9 @@ func TestReadme(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	for i, name := range []string{"ring.py", "mpi/sum.c"} {
 		t.Run(name, func(t *testing.T) {
+			if i == 1 {
+				testenv.Release(t, "mpi")
+			}
 			testenv.Program(t, []string{"python3", "mpicc"}[i])
 			t.Parallel()
 			bed := testbed.New(t)

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves E-4, I-2: a program that embeds the fabric detects and explains both faults in two weeks of events.
 func TestSurprise(t *testing.T) {
+	testenv.Integration(t)
 	var out bytes.Buffer
 	if err := run(t.Context(), &out); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())

@@ -53,12 +53,12 @@ func TestToolsSurviveAKilledWorker(t *testing.T) {
 		{"batchtools", "/usr/lib/R/site-library/batchtools", "Rscript with_batchtools.R", []string{"NODE_FAIL", "COMPLETED"}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			testenv.Integration(t)
-			if c.soak && os.Getenv("ENTROPY_TEST_SOAK") == "" {
-				t.Skip("make soak runs it")
+			testenv.Release(t, "slurm")
+			if c.soak {
+				testenv.Soak(t)
 			}
 			if _, err := os.Stat(c.program); err != nil {
-				testenv.Missing(t, "%s is missing; scripts/install-test-tools installs it, with --soak for Snakemake and batchtools", c.program)
+				testenv.Missing(t, "%s is missing; scripts/install-test-tools soak installs it", c.program)
 			}
 			testenv.Program(t, "pgrep")
 			t.Parallel()

@@ -67,6 +67,7 @@ func crashing(n int, armed *bool) *disk {
 // proves P-1, H-13: after a crash at any step, the store has everything that it acknowledged, no visible file is torn,
 // and repeating the calls completes them.
 func TestCrashAtEveryStep(t *testing.T) {
+	testenv.Integration(t)
 	put, p, q := noise(1, 2*chunk+5), noise(2, chunk+9), noise(3, 77)
 	arts := []entropy.Artifact{artifactOf("p", p), artifactOf("q", q)}
 	work := func(s *Store, acked map[string]bool) (err error) {

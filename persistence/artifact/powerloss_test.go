@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // These tests simulate power loss by replaying a store's recorded disk operations up to a random point. Synced file
@@ -149,6 +150,7 @@ func (f *content) lose(r *rand.Rand) []byte {
 
 // proves P-1, H-13: after a power cut at any moment, the store has everything that it acknowledged, and no visible file is torn.
 func TestPowerLoss(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	root := filepath.Join(t.TempDir(), "store")
 	var steps []step

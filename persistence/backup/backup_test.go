@@ -19,7 +19,6 @@ import (
 // startS3 builds and starts an S3 server, which is a separate Go module, and returns a backup location on it.
 func startS3(t *testing.T) string {
 	t.Helper()
-	testenv.Integration(t)
 	addr, bin := testenv.FreeAddress(t), filepath.Join(t.TempDir(), "server")
 	build := exec.CommandContext(await.Context(t, 9*time.Minute), "go", "build", "-o", bin, ".")
 	build.Dir = filepath.Join("..", "..", "cluster", "executor", "builtin", "s3", "testdata", "fake")
@@ -85,7 +84,10 @@ func take(t *testing.T, dir, place string, keep int) Result {
 // backup can be restored.
 func TestBackupAndRestore(t *testing.T) {
 	t.Run("directory", func(t *testing.T) { backUpAndRestore(t, filepath.Join(t.TempDir(), "backups")) })
-	t.Run("s3", func(t *testing.T) { backUpAndRestore(t, startS3(t)) })
+	t.Run("s3", func(t *testing.T) {
+		testenv.Release(t, "services")
+		backUpAndRestore(t, startS3(t))
+	})
 }
 
 func backUpAndRestore(t *testing.T, place string) {

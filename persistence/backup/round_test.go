@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // replica is a test fixture: a data directory whose journal holds a counter, and a standby that replicates it.
@@ -94,6 +96,7 @@ func (r *replica) newest(dir string) (n int) {
 
 // proves P-7: a replication round includes every file that was written before it, and removes those that are gone.
 func TestRoundHasItsFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newReplica(t)
 	r.must(errors.Join(os.Symlink(t.TempDir(), r.dir+"/store"), os.Symlink(".", r.dir+"/loop"), r.ship.Close())) // the store is on another disk
@@ -124,6 +127,7 @@ func TestRoundHasItsFiles(t *testing.T) {
 
 // proves P-7: each replication round stays small, even with a large file, a long write-ahead log or a new connection.
 func TestRoundsStaySmall(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	r := newReplica(t)
 	for range 150 {

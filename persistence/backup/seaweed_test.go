@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/testing/seaweedtest"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves P-4: a backup to a real S3 server that is missing, frozen, killed or full fails without harming older backups.
 // The next backup succeeds.
 func TestSeaweedFS(t *testing.T) {
+	testenv.Release(t, "services")
 	s, dir, l := seaweedtest.New(t, "../.."), dataDir(t), Location{Place: "s3://lab/entropy"}
 	fails := func(what string, conf Config) {
 		t.Helper()

@@ -220,6 +220,7 @@ func (h holding) plus(o holding) holding {
 // proves E-8: on a real engine, the production statements store exactly the graph and are idempotent. They remove stale
 // nodes, edges and properties, and leave graphs of other kinds alone. A hostile name cannot inject Cypher.
 func TestCypherIsExecuted(t *testing.T) {
+	testenv.Release(t, "services")
 	first := testGraph("order")
 	other := testGraph("parcel")
 	smaller := testGraph("order")
@@ -251,6 +252,7 @@ func differ(t *testing.T, write int, rows, want []map[string]any) {
 
 // proves E-8: a graph with too many rows for one statement is stored completely.
 func TestCypherInBatches(t *testing.T) {
+	testenv.Release(t, "services")
 	g := &Graph{Kind: "k", At: time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)}
 	for i := range 2*batchRows + 1 {
 		g.Nodes = append(g.Nodes, Node{Role: "step", Step: fmt.Sprintf("s%04d", i), Count: float64(i) + 0.5, Share: 0.5, Entropy: 0.5})

@@ -112,6 +112,7 @@ func actionList(t *testing.T, j *Journal, f entropy.ActionFilter) string {
 
 // proves A-4 (bad input): pages of large actions have fewer entries, but no action is skipped.
 func TestLargeActions(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	t.Parallel()
 	j := open(t, Config{Path: filepath.Join(t.TempDir(), "journal.db")})

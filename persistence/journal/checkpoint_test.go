@@ -4,12 +4,15 @@ import (
 	"os"
 	"sync"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The write-ahead log is checkpointed and reset even under continuous writes with an intermittent reader.
 //
 // proves P-1, P-5
 func TestTheLogStaysBoundedUnderASteadyLoad(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const pages, perPage = 32, 4096 + 24
 	j := open(t, Config{checkpointPages: pages})

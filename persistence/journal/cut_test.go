@@ -57,6 +57,7 @@ func (m *many) step(t *testing.T) {
 // proves P-4 (retention): the journal stays consistent after any cut. It passes verification, the remaining jobs are
 // unchanged, appends still work, and the archive has every removed event exactly once.
 func TestCut(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for seed := range testenv.Count[uint64](1, 2) {
 		dir := t.TempDir()

@@ -159,6 +159,7 @@ func TestVerifyFindsBrokenLinks(t *testing.T) {
 
 // proves J-10: an array of MaxArray members is accepted in one append, within the time limit.
 func TestLargestArray(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	t.Parallel()
 	j := open(t, Config{})

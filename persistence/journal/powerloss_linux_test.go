@@ -181,6 +181,7 @@ const started = 50
 
 // proves P-1, H-13
 func TestPowerLossLosesNothingAcknowledged(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	ops := recordedLoad(t, "load")
 	kinds := map[string]int{}
@@ -209,6 +210,7 @@ func TestPowerLossLosesNothingAcknowledged(t *testing.T) {
 
 // proves P-1: after a power cut, the ledger is intact and has every event that the inbox acknowledged.
 func TestPowerLossOfTheLedger(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	n := 0
 	cutPower(t, recordedLoad(t, "ledger"), *images, *seed, func(path string, acked map[string]int) bool {
@@ -248,6 +250,7 @@ func readImage(t *testing.T, path, query string) map[string]int {
 //
 // proves P-1
 func TestPowerLossFindsTheDefaultSetting(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	ops := recordedLoad(t, "load", "JOURNAL_TEST_UNSAFE=1")
 	lost, tried := 0, 0

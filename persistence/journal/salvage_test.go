@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var pageStep = flag.Int("page-step", 13, "TestRepairOfAnyPage damages one page in so many")
@@ -90,6 +91,7 @@ func TestRepairRunsNoJobAgain(t *testing.T) {
 // proves P-2, P-4 (repair): no job is lost when any one page is zeroed or torn. If the damage prevents opening the file
 // at all, the error has a hint.
 func TestRepairOfAnyPage(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const size = 4096
 	clean, jobs := lived(t)

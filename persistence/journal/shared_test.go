@@ -76,6 +76,7 @@ func TestArrayStoresItsSpecOnce(t *testing.T) {
 // proves P-4: a shared spec survives a cut of the events, is deleted with the last member, and is not confused with
 // that of a later array with the same ID.
 func TestSharedSpecLifetime(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	j := open(t, Config{unsafe: true})
 	for range 2 {

@@ -90,6 +90,7 @@ func TestHostileNamesInDOT(t *testing.T) {
 		}
 	}
 	t.Run("Graphviz", func(t *testing.T) {
+		testenv.Release(t, "services")
 		cmd := exec.CommandContext(t.Context(), testenv.Program(t, "dot"), "-Tplain")
 		cmd.Stdin = bytes.NewReader(dot)
 		out, err := cmd.CombinedOutput()

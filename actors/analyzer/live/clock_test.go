@@ -15,6 +15,7 @@ import (
 // proves E-4: a connector that returns after a day, without delivering that day's events, makes no case late, whether
 // the case was open at the outage or begins afterward.
 func TestAConnectorThatComesBack(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	from, to := day0.Add(48*time.Hour).Add(-30*time.Second), day0.Add(72*time.Hour).Add(30*time.Second)
@@ -43,6 +44,7 @@ func TestAConnectorThatComesBack(t *testing.T) {
 
 // proves E-4: a gap in imported history makes no case late.
 func TestAHoleInThePast(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	from, to := day0.Add(48*time.Hour).Add(-30*time.Second), day0.Add(72*time.Hour)
@@ -59,6 +61,7 @@ func TestAHoleInThePast(t *testing.T) {
 // proves E-4, L-3: after hours of control plane downtime, neither the events that it could not receive nor the work
 // that it could not do is reported late.
 func TestTheControlPlaneWasDown(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	from, to := day0.Add(48*time.Hour).Add(-30*time.Second), day0.Add(51*time.Hour)
@@ -80,6 +83,7 @@ func TestTheControlPlaneWasDown(t *testing.T) {
 // proves E-4: if one source starts a case and another continues it, the second source's clock sets the deadline. While
 // that source is down, the first source's orders are not late.
 func TestTwoSystemsOfOneCase(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	n := testenv.Count(10, 20)

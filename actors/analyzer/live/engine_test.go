@@ -115,6 +115,7 @@ func TestLateThenMissing(t *testing.T) {
 // proves E-4: a dead connector makes no case late. Its source is reported silent once, and events from other sources
 // are evaluated as before.
 func TestADeadConnector(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	const days = 2
@@ -258,6 +259,7 @@ func history(t *testing.T, seed uint64) *rig {
 // proves E-5, P-1: regardless of when the analyzer is killed and when its clock ticks, a replay of the whole ledger
 // yields exactly the recorded findings and the same learned state.
 func TestReplayFindsTheSame(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	for seed := range testenv.Count[uint64](1, 3) {
 		r := history(t, seed+1)
@@ -347,6 +349,7 @@ func TestRubbish(t *testing.T) {
 
 // proves E-8: accepting a deviation as the new normal ends it. The request is a ledger row, so a replay ends the deviation too.
 func TestTheNewNormal(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	at, n := day0, 0

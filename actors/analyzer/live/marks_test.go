@@ -80,6 +80,7 @@ func TestFaultOutlastsAMute(t *testing.T) {
 
 // proves E-5: a deviation that a user accepts as normal ends, and raises no alarm when it recurs.
 func TestAdoptingTeaches(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	orders := func(odd ...string) func(*marked, int, int) {
 		return func(m *marked, day, hour int) {

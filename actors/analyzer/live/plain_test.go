@@ -117,6 +117,7 @@ func (s *plain) alarms(t *testing.T) (all []entropy.Deviation) {
 // proves E-4: after a restart, each fault in plainFaults raises an alarm within five runs. This holds for jobs that run
 // from once a minute to once a week, with a short or a long history. Without the fault there is no alarm.
 func TestPlainFaults(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	for _, fault := range plainFaults {
 		for _, every := range []time.Duration{7 * night, night, time.Hour, time.Minute} {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 const acting = `
@@ -106,6 +107,7 @@ rules:
 // proves E-5: a storm of 10,000 deviations requests only as many actions as the storm guard allows, and then yields a
 // limited number of suggestions. The storm is reported once and ends by itself.
 func TestStorm(t *testing.T) {
+	testenv.Integration(t)
 	w := newWorld(t, acting)
 	for i := range 10_000 {
 		w.deviate(fmt.Sprintf("feed:%d", i), "send", "location")

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 const mixed = `
@@ -152,6 +153,7 @@ func TestGuardsHold(t *testing.T) {
 
 // proves that an engine's memory stays bounded for any input.
 func TestBounded(t *testing.T) {
+	testenv.Integration(t)
 	w := newWorld(t, mixed)
 	for i := range 25_000 {
 		w.now = w.now.Add(time.Second)

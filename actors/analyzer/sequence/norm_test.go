@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // loops returns a case of a process with loops of random length.
@@ -26,6 +27,7 @@ func loops(r *stat.Rand) []string {
 // proves E-4: when each case is scored against the earlier ones, the p-values of normal cases are accurate or
 // conservative in every channel, and a case of a new form gets a small p-value.
 func TestNormIsCalibrated(t *testing.T) {
+	testenv.Integration(t)
 	for seed := range uint64(4) {
 		r := stat.NewRand(seed)
 		m := New(Config{})

@@ -116,6 +116,7 @@ func TestOrderChanges(t *testing.T) {
 // proves E-4: each entity is compared with its own baseline. If some infrequent entities respond in a second and others
 // in a minute, none is reported as slower.
 func TestUnequalSuppliers(t *testing.T) {
+	testenv.Integration(t)
 	s := newStream()
 	for i := range 18 {
 		every, median := 10*time.Minute, 1000.0
@@ -190,16 +191,18 @@ func TestBuildsOnWorkdays(t *testing.T) {
 // and slow suppliers, weekends, rare jobs, sensor readings, and a rush at the end of each quarter.
 func TestQuietFirm(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	if testenv.Tier() == testenv.TierQuick {
-		// The quick tier checks only 10 days. That is fewer than 1,000 series-days, so the bound allows no alarm.
-		if alarms := alarmsAtQuarterEnd(t); len(alarms) > 0 {
-			t.Errorf("%v", told(alarms))
-		}
-		return
-	}
+	testenv.Integration(t)
 	alarms, days := FalseAlarms(1)
 	if rate := 1000 * float64(alarms[Quiet]) / days; rate > 1 || days < 4000 {
 		t.Errorf("%d alarms in %.0f series-days", alarms[Quiet], days)
+	}
+}
+
+// Ten days are fewer than 1,000 series-days, so the bound of [TestQuietFirm] allows no alarm.
+func TestQuietFirmAtQuarterEnd(t *testing.T) {
+	testenv.Integration(t)
+	if alarms := alarmsAtQuarterEnd(t); len(alarms) > 0 {
+		t.Errorf("%v", told(alarms))
 	}
 }
 

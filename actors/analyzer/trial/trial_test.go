@@ -42,6 +42,7 @@ func trialOf(n int) Result {
 // proves E-4, E-7: on a generated month the analyzer keeps to its bound on false alarms, detects doubled durations in
 // time, and reports the missing events.
 func TestTrial(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	faulty := testenv.Count(2, 10)
 	r := trialOf(faulty)

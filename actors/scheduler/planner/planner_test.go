@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves J-8: within a tenant the order is enqueued_at − priority × aging_step; waiting for one aging_step is worth one
@@ -173,6 +174,7 @@ func TestTenantLimits(t *testing.T) {
 // proves J-8: tenants of weights 3 and 1 that are always waiting get slot-seconds at 3:1 within 5 %, with jobs of
 // different lengths; an idle tenant accumulates no credit.
 func TestTenantsByWeight(t *testing.T) {
+	testenv.Integration(t)
 	for _, lengths := range [][2]time.Duration{{time.Minute, time.Minute}, {10 * time.Second, 5 * time.Minute}, {5 * time.Minute, 10 * time.Second}} {
 		l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{"a": {Weight: 3}}})
 		for i := range 4 {

@@ -154,6 +154,7 @@ func onePercent(t testing.TB, changes []change, large, small int) {
 
 // proves H-10: a second save with 1 % changed uploads less than 5 %
 func TestOnePercentChanged(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	if testenv.Race { // the full test is slow under the race detector, and has no concurrency to check
 		onePercent(t, changes[:3], 8<<20, 0)

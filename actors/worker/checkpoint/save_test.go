@@ -265,8 +265,6 @@ func TestHostileEntries(t *testing.T) {
 				}
 				if inside {
 					a.rename(dir, "bad")
-				} else if name == "latin1" || name == "newline" {
-					t.Skip("the name of the entry itself is not stored")
 				}
 				a.save(r, Refused)
 				if len(r.committed) != 1 || len(r.refusals) != 1 || r.refusals[0] == "" {
@@ -478,6 +476,7 @@ func TestPartsGone(t *testing.T) {
 
 // proves H-10: after any number of small changes, a checkpoint needs at most about twice its size in storage.
 func TestPacksAreRenewed(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	r, a := newRemote(), newAttempt(t, 0)
 	const size = 5 << 20

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // "make soak" uses these flags to test many more disk images, with different seeds.
@@ -217,6 +218,7 @@ func check(m *memory, at int, left *memory) error {
 // proves W-4, H-11, H-13: after a power cut at any point, the spool still has every assignment that it reported as held
 // or ended, with the same completion number, unless the control plane has given its verdict.
 func TestPowerLoss(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	began, opened, compacted := time.Now(), 0, 0
 	for seed := *firstSeed; opened < *images; seed++ {

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func openAt(t *testing.T, path string) *Spool {
@@ -141,6 +142,7 @@ func TestCompactionKeepsNumbersRising(t *testing.T) {
 // proves W-4 (torn tail): wherever a crash truncates the file, and whatever garbage follows, the earlier records are
 // read and the spool remains usable.
 func TestTornTail(t *testing.T) {
+	testenv.Integration(t)
 	s, path := tempSpool(t)
 	s.conf.CompactAt = 1 << 30
 	mustRun(t, s, "a", "b", "c")

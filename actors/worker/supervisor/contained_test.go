@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // boxed returns an assignment that runs the test image.
@@ -54,7 +55,10 @@ func logOf(t *testing.T, e *Engine, id entropy.AssignmentID, stream string) stri
 
 // proves W-6: inputs, artifacts, logs, environment and exit code work in a container as they do for other jobs. The
 // container does not inherit the worker's environment.
-func TestContainedRun(t *testing.T) { onEach(t, containedRun) }
+func TestContainedRun(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedRun)
+}
 
 func containedRun(t *testing.T, e *Engine, rt *container.Runtime) {
 	t.Setenv("SECRET_OF_THE_WORKER", "x")
@@ -93,7 +97,10 @@ func containedRun(t *testing.T, e *Engine, rt *container.Runtime) {
 
 // proves W-6: a program's exit codes 125, 126 and 127 are distinguished from the same codes of the runtime. A failure
 // that is the job's fault is permanent, and one that is the worker's fault is a worker error.
-func TestContainedEnds(t *testing.T) { onEach(t, containedEnds) }
+func TestContainedEnds(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedEnds)
+}
 
 func containedEnds(t *testing.T, e *Engine, rt *container.Runtime) {
 	type want struct {
@@ -193,7 +200,10 @@ func exits(t *testing.T, e *Engine, n int) []spool.Exit {
 
 // proves J-12, W-6: a container is asked to end, and killed when it does not; its
 // processes are gone before its end is reported.
-func TestContainedStop(t *testing.T) { onEach(t, containedStop) }
+func TestContainedStop(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedStop)
+}
 
 func containedStop(t *testing.T, e *Engine, rt *container.Runtime) {
 	for id, args := range map[string][]string{"deaf": {"deaf"}, "polite": {"polite"}, "late": {"deaf"}} {
@@ -240,7 +250,10 @@ func processesOf(e *Engine, id entropy.AssignmentID) []int {
 
 // proves L-2: a container job with the disconnect policy "stop" is killed before its lease can expire (at
 // StartItem.Trust), like any other job.
-func TestContainedContract(t *testing.T) { onEach(t, containedContract) }
+func TestContainedContract(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedContract)
+}
 
 func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 	it := boxed(rt, "a", "deaf", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait")
@@ -258,7 +271,10 @@ func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 }
 
 // proves W-6: if the runtime's client is killed, the container is ended too, and only then is the run reported as a worker error.
-func TestContainedClientKilled(t *testing.T) { onEach(t, containedClientKilled) }
+func TestContainedClientKilled(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedClientKilled)
+}
 
 func containedClientKilled(t *testing.T, e *Engine, rt *container.Runtime) {
 	begin(t, e, boxed(rt, "a", "deaf", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait"))
@@ -277,7 +293,10 @@ func containedClientKilled(t *testing.T, e *Engine, rt *container.Runtime) {
 }
 
 // proves W-6: --cwd refers to a directory on the host, even for a container job.
-func TestContainedCwd(t *testing.T) { onEach(t, containedCwd) }
+func TestContainedCwd(t *testing.T) {
+	testenv.Release(t, "containers")
+	onEach(t, containedCwd)
+}
 
 func containedCwd(t *testing.T, e *Engine, rt *container.Runtime) {
 	dir := filepath.Join(t.TempDir(), `odd, "name"`)

@@ -515,6 +515,7 @@ func TestGraceIsPartOfTheLease(t *testing.T) {
 
 // A background process is identified even while it calls exec or exits, when its environment cannot be read.
 func TestChangingBackgroundProcessesAreEnded(t *testing.T) {
+	testenv.Integration(t)
 	everyWay(t, func(t *testing.T, e *Engine) {
 		var seq uint64
 		for i := range 20 {

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The test executable also acts as the supervisor and as the fake container runtime.
@@ -226,6 +227,7 @@ func TestContainersOfDeadSupervisor(t *testing.T) {
 
 // proves W-8: the containers of a dead supervisor are also removed with real runtimes.
 func TestRealContainersOfDeadSupervisor(t *testing.T) {
+	testenv.Release(t, "containers")
 	containertest.Each(t, func(t *testing.T, rt *container.Runtime) {
 		for _, keeper := range []bool{true, false} {
 			s := startSupervisor(t, boxed(rt, "a", "deaf", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait"))

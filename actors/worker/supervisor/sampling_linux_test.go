@@ -116,6 +116,7 @@ func cpuSeconds(who int) float64 {
 }
 
 func TestAContainerIsSampledWithoutItsClient(t *testing.T) {
+	testenv.Release(t, "containers")
 	onEach(t, func(t *testing.T, e *Engine, rt *container.Runtime) {
 		begin(t, e, boxed(rt, "a", "wait"))
 		if s := awaitRest(t, e); s.Memory == nil || s.Read == nil {

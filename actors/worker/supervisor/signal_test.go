@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func wantSignal(t *testing.T, e *Engine, s Signal, want bool) {
@@ -55,6 +56,7 @@ func TestSignalWithoutHandler(t *testing.T) {
 }
 
 func TestContainedSignal(t *testing.T) {
+	testenv.Release(t, "containers")
 	onEach(t, func(t *testing.T, e *Engine, rt *container.Runtime) {
 		begin(t, e, boxed(rt, "a", "polite", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait"))
 		awaitFile(t, e.root.Dir("a").Artifacts()+"/ready")

@@ -31,7 +31,7 @@ class Fabric:
 
     def __init__(self, *flags, slots=4):
         if not PROGRAM:
-            raise RuntimeError("there is no entropy to test against: set ENTROPY_TEST_PROGRAM to a built one, or run `go test ./clients/python`")
+            raise RuntimeError("there is no entropy to test against: set ENTROPY_TEST_PROGRAM to a built one, or run `go test ./clients/python -run .`")
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="entropy-python-"))
         self.data = self.home / "state" / "entropy"
         self.nats = "127.0.0.1:%d" % free_port()

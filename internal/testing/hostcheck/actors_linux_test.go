@@ -29,6 +29,7 @@ const envActors = "HOSTCHECK_ACTORS"
 // Random trees of actors send messages, save state and sleep, while attempts fail, workers are killed or redeployed,
 // and control planes fail over. Each actor's final state and children must match a replay of its recorded history.
 func TestActorsKeepTheirHistory(t *testing.T) {
+	testenv.Release(t, "storms")
 	testenv.Root(t, "create network namespaces")
 	t.Parallel()
 	t.Logf("seed %d", *stormSeed)

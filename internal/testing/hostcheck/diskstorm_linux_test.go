@@ -171,7 +171,7 @@ func diskStorm(t *testing.T) {
 	random := rand.New(rand.NewPCG(*stormSeed, 3))
 	var strikes []string
 	chosen := *stormFaults
-	if chosen == "" && testenv.Tier() != "" { // inject each kind of fault only once
+	if chosen == "" && !testenv.TierSoak.Runs() { // inject each kind of fault only once
 		chosen = "(errors|loop|erased|bytes|frozen|writes)/primary|(at rest|snapshot)/standby|full/witness"
 	}
 	for _, kind := range slices.Sorted(maps.Keys(diskFaults)) {

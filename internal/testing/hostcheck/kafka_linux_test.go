@@ -19,6 +19,7 @@ import (
 // proves I-5: the script in the manual imports each of 100,000 Kafka records into the ledger exactly once, although the
 // importers and the control plane are killed repeatedly.
 func TestKafkaRecipe(t *testing.T) {
+	testenv.Release(t, "services")
 	testenv.Program(t, "kcat")
 	const partitions, rounds, each = 4, 5, 5000 // the mock cluster keeps 5 MB of each partition
 	l := newLab(t)

@@ -58,6 +58,7 @@ END
 chown 65534 .`
 
 func TestMailThroughPostfix(t *testing.T) {
+	testenv.Release(t, "services")
 	testenv.Program(t, "postfix", "/usr/sbin/postfix")
 	t.Parallel()
 	host := testbed.New(t).AddHost("head")

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var cost = flag.Bool("cost", false, "measure a synchronous pair beside a single control plane")
@@ -21,7 +22,8 @@ var cost = flag.Bool("cost", false, "measure a synchronous pair beside a single 
 // TestPairCost measures the overhead of a synchronous pair for make bench. It asserts nothing about the results.
 func TestPairCost(t *testing.T) {
 	if !*cost {
-		t.Skip("make bench runs it")
+		testenv.Soak(t)
+		t.Skip("it needs -cost; make bench runs it")
 	}
 	var rates, submits [2][]float64
 	for range 3 {

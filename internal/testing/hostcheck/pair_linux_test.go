@@ -25,7 +25,14 @@ func TestPair(t *testing.T) {
 		"disk storm": diskStorm, "rolled back": rolledBackStartsFirst, "slow link": slowLink, "two faults": twoFaults,
 		"late grant": lateGrant,
 	} {
-		all.Go(func() { t.Run(name, scenario) })
+		all.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				if name != "primary killed" {
+					testenv.Release(t, "storms")
+				}
+				scenario(t)
+			})
+		})
 	}
 	all.Wait()
 }

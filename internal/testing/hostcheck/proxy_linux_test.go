@@ -85,6 +85,7 @@ func (l *lab) useTunnel() {
 }
 
 func TestNginxOfTheManual(t *testing.T) {
+	testenv.Release(t, "services")
 	l := behindNginx(t, manualNginx(t))
 	first := l.worker()
 	first.Stop(syscall.SIGTERM)
@@ -100,6 +101,7 @@ func TestNginxOfTheManual(t *testing.T) {
 }
 
 func TestNginxWithItsDefaultLimit(t *testing.T) {
+	testenv.Release(t, "services")
 	l := behindNginx(t, strings.Replace(manualNginx(t), "client_max_body_size 0;", "", 1))
 	l.worker()
 	l.Sh("touch big.go")
@@ -145,6 +147,7 @@ func connectProxy(ctx context.Context, address string) http.HandlerFunc {
 // TestForwardProxy pairs a worker and runs a job with a control plane whose name only the
 // proxy knows.
 func TestForwardProxy(t *testing.T) {
+	testenv.Integration(t)
 	l := newLab(t)
 	_, back := l.control("--tls --trust-lan")
 	proxy := httptest.NewServer(connectProxy(t.Context(), back))

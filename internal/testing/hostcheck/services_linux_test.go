@@ -40,7 +40,7 @@ type service struct {
 // proves E-6, I-4: while NATS, ClickHouse and S3 are absent, frozen, slow, full or rolled back, jobs keep running and
 // the status reports each failing service. Afterwards all services catch up.
 func TestServiceFaults(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Release(t, "services")
 	t.Parallel()
 	bin := buildServices(t)
 	faults := []struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/program"
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // shippedLab has a user and the workers n1 and n2 on three hosts. The user's directory is in the first host's private
@@ -160,6 +161,7 @@ func TestCanceledJobsKeepLateFiles(t *testing.T) {
 }
 
 func TestShippedBesideEarlierReleases(t *testing.T) {
+	testenv.Release(t, "upgrades")
 	t.Parallel()
 	l := newShippedLab(t, testbed.Nobody)
 	l.Install("before-sbatch", program.Previous(t, "38b9197"))
@@ -184,7 +186,8 @@ func TestShippedBesideEarlierReleases(t *testing.T) {
 func TestShippedLightningRequeues(t *testing.T) {
 	python := os.Getenv("LIGHTNING_PYTHON")
 	if python == "" {
-		t.Skip("it runs in make soak, which sets LIGHTNING_PYTHON")
+		testenv.Soak(t)
+		t.Skip("it needs LIGHTNING_PYTHON")
 	}
 	l := newShippedLab(t, testbed.Nobody)
 	l.Copy("testdata/lightning")

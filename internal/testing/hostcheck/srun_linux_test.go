@@ -10,9 +10,16 @@ import (
 )
 
 // The tasks on a second host, which has its own /tmp, get the script's settings and can requeue the job.
-func TestTasksOnAnotherHost(t *testing.T) {
+func TestTasksOnAnotherHost(t *testing.T) { launchOnAnotherHost(t, "srun") }
+
+func TestMPITasksOnAnotherHost(t *testing.T) {
+	testenv.Release(t, "mpi")
 	testenv.Program(t, "/usr/bin/mpiexec.mpich")
 	testenv.Program(t, "/usr/bin/mpiexec.openmpi")
+	launchOnAnotherHost(t, "mpiexec.mpich", "mpiexec.openmpi")
+}
+
+func launchOnAnotherHost(t *testing.T, launchers ...string) {
 	t.Parallel()
 	bed := testbed.New(t)
 	one, two := bed.AddHost("one"), bed.AddHost("two")
@@ -29,7 +36,7 @@ func TestTasksOnAnotherHost(t *testing.T) {
 		}
 		return strings.TrimSpace(warning.ReplaceAllString(bed.Read("lab/out"), ""))
 	}
-	for _, launcher := range []string{"srun", "mpiexec.mpich", "mpiexec.openmpi"} {
+	for _, launcher := range launchers {
 		got := run(`export A='a b' GLOO_SOCKET_IFNAME=ib0 ENTROPY_MINE=1 TMPDIR=$TMPDIR/sub; mkdir $TMPDIR; umask 027; ulimit -Ss 4320
 			` + launcher + ` sh -c 'cd $TMPDIR && echo $SLURMD_NODENAME $ENTROPY_RANK $A $GLOO_SOCKET_IFNAME $ENTROPY_MINE ${PWD##*/} $(umask; ulimit -s)' | sort`)
 		if want := "n1 0 a b ib0 1 sub 0027 4320\nn2 1 a b ib0 1 sub 0027 4320"; got != want {

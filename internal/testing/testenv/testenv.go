@@ -1,98 +1,125 @@
-// Package testenv sorts tests into the two tiers, make test and make test-integration.
+// Package testenv sorts tests into four tiers. Each tier includes the ones before it.
 //
-// A test that needs more than Go, a C compiler, git and the shell's standard tools calls
-// [Integration], [Program] or [Root], and make test skips it. A plain go test belongs to
-// neither tier: it runs every test that the machine can run.
+//	quick        go test ./..., make test   every test without a mark
+//	integration  .ci/run                    [Integration], [Program], [Root]
+//	release      make release-check         [Release]
+//	soak         make soak                  [Soak], and the full sizes of [Count]
+//
+// A test that is named with go test -run also runs if it belongs to the integration or release tier.
 package testenv
 
 import (
+	"flag"
+	"fmt"
 	"os"
-	"os/exec"
+	"runtime/debug"
+	"slices"
+	"strings"
 	"testing"
 )
 
-// TierVariable is the environment variable that names the tier.
+// Module is the path of this Go module.
+const Module = "github.com/entropy-fabric/entropy"
+
+// TierVariable is the environment variable that selects a tier.
 const TierVariable = "ENTROPY_TEST_TIER"
 
-// The values of TierVariable.
+// Tier is a set of tests, and a value of TierVariable.
+type Tier string
+
+// The tiers, from the smallest to the largest.
 const (
-	TierQuick       = "quick"       // make test
-	TierIntegration = "integration" // make test-integration
+	TierQuick       Tier = "quick"
+	TierIntegration Tier = "integration"
+	TierRelease     Tier = "release"
+	TierSoak        Tier = "soak"
 )
 
-// Tier returns the tier that is running, or "" under a plain go test.
-func Tier() string { return os.Getenv(TierVariable) }
+var tiers = []Tier{TierQuick, TierIntegration, TierRelease, TierSoak}
 
-// The reasons for skipping a test that the other tier runs. The runner recognizes them.
-const (
-	ReasonIntegration = "make test-integration runs it"
-	ReasonQuick       = "make test runs it"
-	ReasonSequential  = "it has no concurrency: it runs without the race detector"
-)
+// Selected returns the value of TierVariable, which is "" under a plain go test.
+func Selected() Tier {
+	tier := Tier(os.Getenv(TierVariable))
+	if tier != "" && !slices.Contains(tiers, tier) {
+		panic(fmt.Sprintf("%s is %q; use one of %v", TierVariable, tier, tiers))
+	}
+	return tier
+}
 
-// Quick marks a slow test that make test runs. The integration tier repeats it only under
-// the race detector.
-func Quick(t testing.TB) {
+// Runs reports whether this run includes the tier. A TestMain must call flag.Parse first.
+func (tier Tier) Runs() bool {
+	largest := Selected()
+	switch {
+	case largest != "":
+	case testsAreNamed() || inOtherModule():
+		largest = TierRelease
+	default:
+		largest = TierQuick
+	}
+	return slices.Index(tiers, tier) <= slices.Index(tiers, largest)
+}
+
+func testsAreNamed() bool {
+	run := flag.Lookup("test.run")
+	return run != nil && run.Value.String() != ""
+}
+
+// inOtherModule reports whether the tests belong to a user of a public helper such as chdbtest. They have no tiers.
+func inOtherModule() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && info.Main.Path != "" && !strings.HasPrefix(info.Main.Path, Module)
+}
+
+// SkipReason returns the message of a test that is skipped because it belongs to the tier.
+func (tier Tier) SkipReason() string { return "the test belongs to the " + string(tier) + " tier" }
+
+func (tier Tier) require(t testing.TB) {
 	t.Helper()
-	if Tier() == TierIntegration && !Race {
-		t.Skip(ReasonQuick)
+	if !tier.Runs() {
+		t.Skip(tier.SkipReason())
 	}
 }
 
-// Integration marks an integration test, which make test skips.
+// Integration marks a test that is too slow for the quick tier, or downloads something.
 func Integration(t testing.TB) {
 	t.Helper()
-	if Tier() == TierQuick {
-		t.Skip(ReasonIntegration)
-	}
+	TierIntegration.require(t)
 }
 
-// Missing skips an integration test that lacks a prerequisite. Under make test-integration with the environment
-// variable CI set, it fails the test instead.
-func Missing(t testing.TB, format string, args ...any) {
+// Subjects are the parts of the release tier. CONTRIBUTING.md describes them.
+var Subjects = []string{"containers", "mpi", "projects", "services", "slurm", "storms", "systemd", "upgrades"}
+
+// Release marks a test of the release tier. Call it within the function TestXxx, with one of [Subjects] as a string
+// literal: make release-check finds a subject's tests in the source code.
+func Release(t testing.TB, subject string) {
 	t.Helper()
-	if Tier() == TierIntegration && os.Getenv("CI") != "" {
-		t.Fatalf(format, args...)
+	if !slices.Contains(Subjects, subject) {
+		t.Fatalf("unknown subject %q; use one of %v", subject, Subjects)
 	}
-	t.Skipf(format, args...)
+	TierRelease.require(t)
 }
 
-// Program marks an integration test that needs an external program. It returns the path of the first named program that
-// is installed.
-func Program(t testing.TB, names ...string) string {
+// Soak marks a test that no check runs. Add it to scripts/soak or to a benchmark target.
+func Soak(t testing.TB) {
 	t.Helper()
-	Integration(t)
-	for _, name := range names {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	Missing(t, "%s is not installed; scripts/install-test-tools installs it", names[0])
-	return ""
+	TierSoak.require(t)
 }
 
-// Root marks an integration test that needs root for a purpose, such as "mount a file system".
-func Root(t testing.TB, purpose string) {
-	t.Helper()
-	Integration(t)
-	if os.Geteuid() != 0 {
-		Missing(t, "it needs root to %s", purpose)
+// Count chooses the size of a slow test, such as its number of seeds: full in the soak tier, and otherwise quick.
+func Count[N ~int | ~uint64](quick, full N) N {
+	if Selected() == TierSoak {
+		return full
 	}
+	return quick
 }
 
-// SkipUnderRace skips a slow test that has no concurrency when the race detector is on.
+// ReasonSequential is the message of [SkipUnderRace].
+const ReasonSequential = "the test runs only without the race detector"
+
+// SkipUnderRace skips a slow test when the race detector is on. Use it if the test has no concurrency of its own to check.
 func SkipUnderRace(t testing.TB) {
 	t.Helper()
 	if Race {
 		t.Skip(ReasonSequential)
 	}
-}
-
-// Count chooses the size of a slow test, such as its number of seeds. It returns its first argument under "make test"
-// and "make test-integration", and its second under "make soak" or a plain "go test".
-func Count[N ~int | ~uint64](quick, full N) N {
-	if Tier() != "" {
-		return quick
-	}
-	return full
 }

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestExported generates api/exported.txt, so that code review shows every name added to the stable API.
 func TestExported(t *testing.T) {
+	testenv.Integration(t)
 	_, module, err := openTrees(nil, "../../..")
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,12 @@
-// Command testrun runs one tier of the tests, for make test and make test-integration.
-// It reports what failed, the slowest tests, and what was skipped and why. It runs each
-// test once, and any failure fails the run. Stopped or killed, it leaves nothing behind.
+// Command testrun runs one check for the Makefile:
+//
+//	testrun quick                 the quick tier
+//	testrun integration           the integration tests that the last quick check skipped, and the servers' quick tests under the race detector
+//	testrun release [SUBJECT...]  the tests of the release tier, and the integration tier under the race detector
+//	testrun race-all              all three tiers under the race detector, including the end-to-end tests
+//
+// It never retries a test, and any failure fails the run. It writes the results and the failed tests' logs to
+// bin/test-logs/CHECK. Stopped or killed, it leaves no process or temporary file behind.
 package main
 
 import (
@@ -17,15 +23,16 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
-	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func main() {
 	leftovers.Main()
-	integration := flag.Bool("integration", false, "run the integration tier instead of the quick one")
-	raceAll := flag.Bool("race-all", false, "with -integration, run the end-to-end tests under the race detector too")
 	timeout := flag.Duration("timeout", time.Hour, "fail a package whose tests still run after this time")
 	flag.Parse()
+	if flag.NArg() == 0 {
+		fmt.Fprintln(os.Stderr, "usage: testrun [-timeout DURATION] quick | integration | release [SUBJECT...] | race-all")
+		os.Exit(2)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	ctx, orphaned := context.WithCancelCause(ctx)
@@ -34,14 +41,14 @@ func main() {
 		}
 		orphaned(errors.New("the program that started the tests is gone"))
 	}()
-	if err := runTier(ctx, *integration, *raceAll, *timeout); err != nil {
+	if err := runCheck(ctx, flag.Arg(0), flag.Args()[1:], *timeout); err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(1)
 	}
 }
 
-// runTier builds the entropy binary and runs the tests of one tier.
-func runTier(ctx context.Context, integration, raceAll bool, timeout time.Duration) error {
+// runCheck builds the entropy binary and runs the tests of one check.
+func runCheck(ctx context.Context, check string, subjects []string, timeout time.Duration) error {
 	began := time.Now()
 	dir, err := leftovers.Guard("et")
 	if err != nil {
@@ -49,29 +56,19 @@ func runTier(ctx context.Context, integration, raceAll bool, timeout time.Durati
 	}
 	defer leftovers.Sweep(dir)
 	slowness := await.Slowness()
-	fmt.Printf("test timeouts are scaled by %.1f for this machine's speed\n", slowness)
-	tier := testenv.TierQuick
-	if integration {
-		tier = testenv.TierIntegration
-	}
-	batches, err := plan(ctx, integration, raceAll)
+	batches, err := plan(ctx, check, subjects)
 	if err != nil {
 		return err
 	}
-	built := make(map[string]bool)
+	fmt.Printf("Building the tests. Their timeouts are scaled by %.1f for this machine's speed.\n", slowness)
 	for i, b := range batches {
 		binary := filepath.Join(dir, map[bool]string{true: "race", false: "plain"}[b.race], "entropy")
-		if !built[binary] {
-			if err := program.Build(binary, b.race); err != nil {
-				return fmt.Errorf("build entropy: %w", err)
-			}
+		if err := program.Build(binary, b.race); err != nil {
+			return fmt.Errorf("build entropy: %w", err)
 		}
-		built[binary] = true
 		batches[i].env = append(b.env, program.Variable+"="+binary)
 	}
-	r := runner{out: os.Stdout, scratch: dir, timeout: timeout, began: began, env: []string{
-		testenv.TierVariable + "=" + tier,
-		fmt.Sprintf("%s=%.2f", await.SlownessVariable, slowness),
-	}}
+	r := runner{out: os.Stdout, scratch: dir, logs: logDirectory(check), timeout: timeout, began: began,
+		env: []string{fmt.Sprintf("%s=%.2f", await.SlownessVariable, slowness)}}
 	return r.run(ctx, batches)
 }

@@ -9,95 +9,169 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-const module = "github.com/entropy-fabric/entropy"
+const module = testenv.Module
 
-// sequential lists the packages whose tests use one goroutine, or simulate many in virtual time. They run without the
-// race detector, which would make them ten times slower. The same applies to every package that starts no goroutine.
+// sequential lists the packages whose tests use one goroutine, or simulate many. They never run under the race
+// detector, which would make them ten times slower. The same applies to every package that starts no goroutine.
 var sequential = []string{
-	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/harness/...", "./actors/analyzer/...",
-	"./actors/action", "./actors/worker/checkpoint", "./actors/scheduler/planner/...",
+	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/analyzer/...", "./actors/scheduler/planner/...",
 	"./cmd/entropysim/...", "./deploy/...", "./internal/tools/compat/...", "./internal/testing/repocheck/...",
 }
 
-// mixed lists the packages of the list above that have a few concurrent tests. They run both with and without the race detector.
-var mixed = []string{
-	module + "/api/core", module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live",
-	module + "/actors/action", module + "/actors/worker/checkpoint",
-}
+// mixed lists the exceptions to both rules: packages that have a few concurrent tests.
+var mixed = []string{"./api/core", "./actors/sim", "./actors/analyzer/live", "./actors/harness", "./actors/action", "./actors/worker/checkpoint"}
 
 // endToEnd are the packages that drive the entropy binary, in thousands of short processes. The
-// race detector makes each several times slower, so only -race-all uses it for them. Package
+// race detector makes each several times slower, so only make soak uses it for them. Package
 // fabric runs the real servers under the detector in any case.
 var endToEnd = []string{"./internal/testing/hostcheck", "./cluster/dashboard", "./cmd/entropy", "./journeys", "./examples/...", "./clients/..."}
 
-// waiting lists the packages whose tests mostly wait rather than compute. They start first, and the others use the
-// processors meanwhile.
-var waiting = []string{module + "/fabric", module + "/journeys", module + "/cmd/entropy", module + "/cluster/executor"}
+// peripheral lists the packages that are costly under the race detector and have little concurrency of their own. Only
+// the release check uses it for them.
+var peripheral = []string{
+	"./actors/sim", "./actors/harness", "./actors/analyzer/live", "./actors/action", "./actors/worker/checkpoint", "./cmd/...", "./entropytest",
+	"./internal/testing/...", "./internal/tools/...", "./persistence/backup", "./persistence/graphdb", "./persistence/ledger/...",
+}
 
-// batch is one go test command. The batches of a tier run at the same time.
+// longest lists the packages whose tests take longest. They start first, so that the others can run while they wait.
+var longest = []string{
+	"journeys", "internal/testing/hostcheck", "fabric", "cluster/dashboard", "deploy", "cmd/entropy", "clients/python",
+	"persistence/ledger/clickhouse", "actors/worker/supervisor",
+}
+
+// raceSubject is the subject of the release check that repeats the integration tier under the race detector.
+const raceSubject = "race"
+
+// journeyPrefix begins the test name of each journey.
+const journeyPrefix = "TestJourneys/"
+
+// test names a top-level test or a journey.
+type test struct{ Package, Name string }
+
+// batch is one go test command. The batches of a check run at the same time.
 type batch struct {
-	packages []string // in the order in which they start
+	tier     testenv.Tier
+	packages []string
+	pattern  string // for -run; "" selects all tests
 	race     bool
 	at       int      // how many packages are built or tested at a time
 	env      []string // added to the environment
 }
 
-// plan returns the go test commands to run. It chooses only packages; package testenv selects the tests in them and
-// their sizes. The argument race selects the integration tier. There, concurrent packages run under the race detector,
-// and a sequential package runs only if it has tests that "make test" skips. With raceAll, the packages in endToEnd use
-// the race detector too.
-func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
+// plan returns the go test commands of a check.
+func plan(ctx context.Context, check string, subjects []string) ([]batch, error) {
 	all, err := list(ctx, "./...")
 	if err != nil {
 		return nil, err
 	}
-	plain, err := list(ctx, sequential...)
+	switch check {
+	case "quick":
+		return []batch{{tier: testenv.TierQuick, packages: all, at: 4}}, nil
+	case "integration":
+		deferred, err := readDeferred(logDirectory("quick"))
+		if err != nil {
+			return nil, fmt.Errorf("run make test first: %w", err)
+		}
+		return []batch{batchOf(testenv.TierIntegration, deferred), raceBatch(testenv.TierQuick, all, slices.Concat(endToEnd, peripheral))}, nil
+	case "release":
+		return planRelease(all, subjects)
+	case "race-all":
+		return []batch{raceBatch(testenv.TierRelease, all, nil)}, nil
+	}
+	return nil, fmt.Errorf("unknown check %q; use quick, integration, release or race-all", check)
+}
+
+// planRelease returns the go test commands of some subjects of the release check.
+func planRelease(all, subjects []string) (batches []batch, err error) {
+	known := append(slices.Clone(testenv.Subjects), raceSubject)
+	if len(subjects) == 0 || slices.Equal(subjects, []string{"all"}) {
+		subjects = known
+	}
+	for _, subject := range subjects {
+		if !slices.Contains(known, subject) {
+			return nil, fmt.Errorf("unknown subject %q; use all, or some of: %s", subject, strings.Join(known, " "))
+		}
+	}
+	tests, err := releaseTests(all, subjects)
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range all {
-		if !slices.Contains(plain, p) && !contains(p, "*.go", startsGoroutine) {
-			plain = append(plain, p)
-		}
+	if len(tests) > 0 {
+		batches = append(batches, batchOf(testenv.TierRelease, tests))
 	}
-	rest := slices.DeleteFunc(all, func(p string) bool {
-		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
-	})
-	at, plainAt := 4, 2
-	if race { // run fewer packages at once: the race detector makes even mostly idle tests CPU-bound
-		at, plainAt = 3, 1
-		plain = slices.DeleteFunc(plain, func(p string) bool { return !contains(p, "*_test.go", tierCall) })
+	if !slices.Contains(subjects, raceSubject) {
+		return batches, nil
 	}
-	rest = slices.Concat(waiting, rest)
-	if race && !raceAll {
-		driving, err := list(ctx, endToEnd...)
-		if err != nil {
-			return nil, err
-		}
-		isDriving := func(p string) bool { return slices.Contains(driving, p) }
-		rest = slices.DeleteFunc(rest, isDriving)
-		plain, at, plainAt = slices.Concat(driving, slices.DeleteFunc(plain, isDriving)), 2, 2
-	}
-	return []batch{
-		{packages: rest, race: race, at: at},
-		{packages: plain, at: plainAt, env: []string{"GOGC=400"}}, // simulations and short processes make much garbage and keep little
-	}, nil
+	race := raceBatch(testenv.TierIntegration, all, endToEnd)
+	race.env = []string{"CI=true"} // as in the other subjects, a missing program is a failure
+	return append(batches, race), nil
 }
 
-// tierCall matches the calls that make a test differ between the tiers, and the imports of
-// the helper packages that make such calls.
-var tierCall = regexp.MustCompile(`testenv\.(Integration|Program|Root|Tier)\(|/(program|leftovers|testbed|containertest|chdbtest|seaweedtest)"`)
+// batchOf returns a batch that runs the given tests, and any test of the same name in one of their packages.
+func batchOf(tier testenv.Tier, tests []test) batch {
+	var packages, names, journeys []string
+	for _, t := range tests {
+		packages = append(packages, t.Package)
+		if name, ok := strings.CutPrefix(t.Name, journeyPrefix); ok {
+			journeys = append(journeys, name)
+		} else {
+			names = append(names, t.Name)
+		}
+	}
+	pattern := "^(" + strings.Join(unique(names), "|") + ")$"
+	if len(journeys) > 0 {
+		pattern += "|^" + journeyPrefix + "^(" + strings.Join(unique(journeys), "|") + ")$"
+	}
+	return batch{tier: tier, packages: unique(packages), pattern: pattern, at: 3}
+}
 
-var startsGoroutine = regexp.MustCompile(`\bgo [\w.]+\(|\.Go\(|AfterFunc\(`)
+func unique(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
 
-// contains reports whether a file of a package that matches glob contains pattern, or cannot be read.
-func contains(pkg, glob string, pattern *regexp.Regexp) bool {
-	files, err := filepath.Glob(filepath.Join(".", strings.TrimPrefix(pkg, module), glob))
+// raceBatch returns a batch that runs a tier under the race detector, in the concurrent packages that match no pattern
+// of except. It runs few packages at a time, because the detector makes even mostly idle tests CPU-bound.
+func raceBatch(tier testenv.Tier, all, except []string) batch {
+	packages := slices.DeleteFunc(slices.Clone(all), func(p string) bool {
+		concurrent := matches(p, mixed) || !matches(p, sequential) && startsGoroutines(p)
+		return !concurrent || matches(p, except)
+	})
+	return batch{tier: tier, packages: packages, race: true, at: 2}
+}
+
+// matches reports whether a package matches one of the patterns, which have the form "./DIR" or "./DIR/...".
+func matches(pkg string, patterns []string) bool {
+	dir := "./" + directory(pkg)
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		parent, recursive := strings.CutSuffix(pattern, "...")
+		return dir == pattern || recursive && strings.HasPrefix(dir+"/", parent)
+	})
+}
+
+// inOrder returns the batch's packages in the order in which they start.
+func (b batch) inOrder() []string {
+	rank := func(pkg string) int {
+		if i := slices.Index(longest, directory(pkg)); i >= 0 {
+			return i
+		}
+		return len(longest)
+	}
+	return slices.SortedStableFunc(slices.Values(b.packages), func(p, q string) int { return rank(p) - rank(q) })
+}
+
+// directory returns the directory of a package, relative to the module's root.
+func directory(pkg string) string { return filepath.Join(".", strings.TrimPrefix(pkg, module)) }
+
+var goStatement = regexp.MustCompile(`\bgo [\w.]+\(|\.Go\(|AfterFunc\(`)
+
+// startsGoroutines reports whether a file of a package starts a goroutine, or cannot be read.
+func startsGoroutines(pkg string) bool {
+	files, err := filepath.Glob(filepath.Join(directory(pkg), "*.go"))
 	return err != nil || slices.ContainsFunc(files, func(file string) bool {
 		text, err := os.ReadFile(file)
-		return err != nil || pattern.Match(text)
+		return err != nil || goStatement.Match(text)
 	})
 }
 

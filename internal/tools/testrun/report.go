@@ -2,12 +2,12 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,9 +16,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// slowest is the number of slow tests that the report lists.
-const slowest = 10
-
 // event is one line of go test -json; see go doc test2json.
 type event struct {
 	Action  string
@@ -26,6 +23,9 @@ type event struct {
 	Test    string
 	Elapsed float64 // seconds
 	Output  string
+
+	ImportPath  string // the package that build output is about
+	FailedBuild string // the ImportPath whose build made the test fail
 }
 
 // name returns "package Test", or the package alone for an event of a whole package.
@@ -35,16 +35,23 @@ func (e event) name() string {
 
 // report collects the results of tests. Several go commands may write to it at once.
 type report struct {
-	mu      sync.Mutex
-	out     io.Writer
-	passed  map[string]float64 // seconds, by name; subtests too
-	skipped map[string]string  // the reason, by name
-	failed  []string
-	reasons map[string][]string // the excerpt of a failed test's output, by name
+	mu       sync.Mutex
+	out      io.Writer
+	logs     string             // the directory for results and logs
+	passed   map[string]float64 // seconds, by name; subtests too
+	skipped  map[string]string  // the reason, by name
+	deferred []test             // the tests that were skipped, in whole or in part, as integration tests
+	failed   []failure
 }
 
-func newReport(out io.Writer) *report {
-	return &report{out: out, passed: map[string]float64{}, skipped: map[string]string{}, reasons: map[string][]string{}}
+// failure is a failed test, package or command.
+type failure struct {
+	name    string
+	details []string // an excerpt of its output, and the path of its log
+}
+
+func newReport(out io.Writer, logs string) *report {
+	return &report{out: out, logs: logs, passed: map[string]float64{}, skipped: map[string]string{}}
 }
 
 // follow runs a go test command and records its results.
@@ -66,6 +73,7 @@ func (r *report) follow(c *exec.Cmd) {
 // read records the events of one command, and reports whether any of them was a failure.
 func (r *report) read(from io.Reader) (failed bool) {
 	output := map[string]string{} // output of the tests and packages that are still running
+	builds := map[string]string{} // the compiler's output, by import path
 	for lines := bufio.NewReader(from); ; {
 		line, err := lines.ReadBytes('\n')
 		if err != nil && len(line) == 0 {
@@ -82,8 +90,12 @@ func (r *report) read(from io.Reader) (failed bool) {
 				r.printf("%s", output[name]) // go test may attribute the report to a test that passes
 			}
 		case "build-output":
+			builds[e.ImportPath] += e.Output
 			r.printf("%s", e.Output)
 		case "pass", "fail", "skip":
+			if e.FailedBuild != "" {
+				output[name] = builds[e.FailedBuild] + output[name]
+			}
 			r.record(e, output[name])
 			delete(output, name)
 			failed = failed || e.Action == "fail"
@@ -109,8 +121,14 @@ func (r *report) record(e event, output string) {
 		defer r.mu.Unlock()
 		if e.Action == "pass" {
 			r.passed[e.name()] = max(r.passed[e.name()], e.Elapsed)
-		} else {
-			r.skipped[e.name()] = skipReason(output)
+			return
+		}
+		if r.skipped[e.name()] = skipReason(output); r.skipped[e.name()] == testenv.TierIntegration.SkipReason() {
+			name := e.Test
+			if !strings.HasPrefix(name, journeyPrefix) {
+				name, _, _ = strings.Cut(name, "/")
+			}
+			r.deferred = append(r.deferred, test{e.Package, name})
 		}
 	}
 }
@@ -118,7 +136,7 @@ func (r *report) record(e event, output string) {
 func (r *report) fail(name, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failed, r.reasons[name] = append(r.failed, name), excerpt(output)
+	r.failed = append(r.failed, failure{name, append(excerpt(output), r.keepLog(name, output))})
 	fmt.Fprint(r.out, withExcerpt(output))
 }
 
@@ -126,8 +144,10 @@ func (r *report) fail(name, output string) {
 func (r *report) failPackage(e event, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !slices.ContainsFunc(r.failed, func(name string) bool { return strings.HasPrefix(name, e.name()+" ") }) {
-		r.failed = append(r.failed, "package "+e.Package)
+	name := "package " + e.Package
+	log := r.keepLog(name, output)
+	if !slices.ContainsFunc(r.failed, func(f failure) bool { return strings.HasPrefix(f.name, e.name()+" ") }) {
+		r.failed = append(r.failed, failure{name, []string{log}})
 	}
 	fmt.Fprint(r.out, output)
 }
@@ -138,8 +158,17 @@ func (r *report) printf(format string, args ...any) {
 	fmt.Fprintf(r.out, format, args...)
 }
 
-// skipReason returns the last message of a skipped test, without its file and line.
+// elsewhere lists the reasons for skipping a test that another check runs.
+var elsewhere = []string{testenv.TierIntegration.SkipReason(), testenv.TierRelease.SkipReason(), testenv.TierSoak.SkipReason(), testenv.ReasonSequential}
+
+// skipReason returns the last message of a skipped test, without its file and line. One of elsewhere need not be the
+// last, because cleanup functions may log more.
 func skipReason(output string) string {
+	for _, reason := range elsewhere {
+		if strings.Contains(output, reason) {
+			return reason
+		}
+	}
 	for _, line := range slices.Backward(strings.Split(output, "\n")) {
 		text := strings.TrimSpace(line)
 		if text == "" || strings.HasPrefix(text, "---") || strings.HasPrefix(text, "===") {
@@ -156,35 +185,29 @@ func skipReason(output string) string {
 // print writes the summary after all commands have ended, and reports whether the run succeeded.
 func (r *report) print(took time.Duration) bool {
 	tests := slices.DeleteFunc(slices.Sorted(maps.Keys(r.passed)), func(name string) bool {
-		return strings.Contains(name[strings.Index(name, " ")+1:], "/") // a subtest
+		return strings.Contains(strings.TrimPrefix(name[strings.Index(name, " ")+1:], journeyPrefix), "/") // a subtest
 	})
-	slices.SortStableFunc(tests, func(a, b string) int { return cmp.Compare(r.passed[b], r.passed[a]) })
-	var slow, skipped []string
-	for _, name := range tests[:min(slowest, len(tests))] {
-		slow = append(slow, fmt.Sprintf("%5.1f s  %s", r.passed[name], name))
-	}
-	deferred := 0
+	var skipped, failed []string
+	others := 0
 	for _, name := range slices.Sorted(maps.Keys(r.skipped)) {
-		if _, ok := r.passed[name]; ok || r.skipped[name] == testenv.ReasonQuick { // another command or tier ran it
-			continue
-		}
-		if r.skipped[name] == testenv.ReasonIntegration {
-			deferred++
-		} else {
+		switch _, passed := r.passed[name]; {
+		case passed: // another command ran it
+		case slices.Contains(elsewhere, r.skipped[name]):
+			others++
+		default:
 			skipped = append(skipped, name+": "+r.skipped[name])
 		}
 	}
-	r.section("Slowest tests", slow)
+	for _, f := range r.failed {
+		failed = append(append(failed, f.name), f.details...)
+	}
 	r.section("Skipped", skipped)
-	var failed []string
-	for _, name := range r.failed {
-		failed = append(append(failed, name), r.reasons[name]...)
-	}
 	r.section("Failed", failed)
-	if deferred > 0 {
-		r.printf("\n%d tests need root, outside programs or downloads; make test-integration runs them.\n", deferred)
+	r.printf("\nFinished in %s. %s lists each test's result and time.\n", took.Round(time.Second), filepath.Join(r.logs, resultsFile))
+	if others > 0 {
+		r.printf("Tests that belong to other checks (see CONTRIBUTING.md): %d\n", others)
 	}
-	r.printf("\nFinished in %s.\n%d passed, %d failed, %d skipped\n", took.Round(time.Second), len(tests), len(r.failed), len(skipped)+deferred)
+	r.printf("%d passed, %d failed, %d skipped\n", len(tests), len(r.failed), len(skipped))
 	return len(r.failed) == 0 && len(tests) > 0
 }
 

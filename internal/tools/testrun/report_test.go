@@ -1,9 +1,15 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // said is the output of go test -json for five tests: one passes, one fails, one is skipped without a reason, one is
@@ -25,7 +31,8 @@ const said = `{"Action":"run","Package":"github.com/entropy-fabric/entropy/fabri
 
 func TestReport(t *testing.T) {
 	var out strings.Builder
-	r := newReport(&out)
+	t.Chdir(t.TempDir())
+	r := newReport(&out, ".")
 	r.read(strings.NewReader(said))
 	if r.print(time.Minute) {
 		t.Error("a failed test reads as success")
@@ -37,10 +44,6 @@ The test's own messages:
   a_test.go:7: it broke
 --- FAIL: TestBroken (0.50s)
 
-Slowest tests:
-   12.5 s  fabric TestSlow
-    1.0 s  actors/sim TestBoth
-
 Skipped:
   TestDisk: mounting needs root: say so
   TestMute: no reason given
@@ -48,12 +51,42 @@ Skipped:
 Failed:
   fabric TestBroken
     a_test.go:7: it broke
+    log: fabric-TestBroken.log
 
-Finished in 1m0s.
+Finished in 1m0s. results.txt lists each test's result and time.
 2 passed, 1 failed, 2 skipped
 `
 	if out.String() != want {
 		t.Errorf("the report is:\n%s", &out)
+	}
+	wantLog(t, want, "    a_test.go:7: it broke\n    process.go:37: entropy wrote:\n        a log\n--- FAIL")
+	if err := r.save(); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(resultsFile); !strings.HasPrefix(string(got), "FAIL\tfabric TestBroken\nok\tfabric TestSlow\t12.50s\nok\tactors/sim TestBoth\t1.00s\nskip\tTestDisk\t") {
+		t.Errorf("the results are %q, %v", got, err)
+	}
+}
+
+// The integration check selects every test of which the quick check skipped a part for it.
+func TestDeferredTests(t *testing.T) {
+	var events bytes.Buffer
+	for name, tier := range map[string]testenv.Tier{
+		"TestA": testenv.TierIntegration, "TestB/part": testenv.TierIntegration, "TestC": testenv.TierRelease,
+		"TestJourneys/pool": testenv.TierIntegration, "TestJourneys/upgrade": testenv.TierRelease,
+	} {
+		for _, action := range []string{"output", "skip"} {
+			json.NewEncoder(&events).Encode(event{Action: action, Package: "p", Test: name, Output: "a.go:1: " + tier.SkipReason() + "\na.go:2: cleanup\n"})
+		}
+	}
+	r := newReport(io.Discard, t.TempDir())
+	r.read(&events)
+	if err := r.save(); err != nil {
+		t.Fatal(err)
+	}
+	deferred, err := readDeferred(r.logs)
+	if b := batchOf(testenv.TierIntegration, deferred); err != nil || b.pattern != "^(TestA|TestB)$|^TestJourneys/^(pool)$" || len(b.packages) != 1 {
+		t.Errorf("the batch is %+v, %v", b, err)
 	}
 }
 

@@ -26,6 +26,7 @@ func record(t *testing.T, l *sqlite.Ledger, obs []entropy.Observation) {
 
 // proves E-2, E-6, A-8: the embedded ledger's query results match the reference implementation.
 func TestConformance(t *testing.T) {
+	testenv.Integration(t)
 	ledgertest.Conformance(t, 20_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
 		l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
 		record(t, l, obs)
@@ -66,6 +67,7 @@ func old(t *testing.T, path string, obs []entropy.Observation) {
 // proves P-4, E-6: Open counts the events of a format 1 ledger. The ledger then gives the same results as one created
 // in the current format, and continues from its old position.
 func TestMigration(t *testing.T) {
+	testenv.Integration(t)
 	testenv.SkipUnderRace(t)
 	ledgertest.Conformance(t, 13_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
 		path := filepath.Join(t.TempDir(), "ledger.db")

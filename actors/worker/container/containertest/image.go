@@ -34,14 +34,14 @@ func Each(t *testing.T, f func(t *testing.T, r *container.Runtime)) {
 
 // Docker returns a docker runtime that has [Image] until the test ends.
 // ENTROPY_TEST_DOCKER_HOST gives the address of a daemon that was started for the tests.
-// Without it, make test-integration starts a private daemon, and other runs skip the test.
+// Without it, make release-check starts a private daemon, and a plain go test skips the test.
 // Docker never uses the machine's own daemon.
 func Docker(t testing.TB) *container.Runtime {
 	t.Helper()
 	testenv.Program(t, container.Docker)
 	host := os.Getenv("ENTROPY_TEST_DOCKER_HOST")
 	if host == "" {
-		if testenv.Tier() != testenv.TierIntegration {
+		if testenv.Selected() == "" {
 			t.Skip("ENTROPY_TEST_DOCKER_HOST names no docker daemon for the tests")
 		}
 		host = startDaemon(t)

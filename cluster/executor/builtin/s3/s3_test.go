@@ -115,6 +115,7 @@ func handlers(t *testing.T, conf s3.Config) executortest.Handlers {
 
 // proves A-6: put, copy and presence work against a third-party S3 server, and each takes effect once per action.
 func TestAgainstAServer(t *testing.T) {
+	testenv.Release(t, "services")
 	endpoint := server(t)
 	h := handlers(t, config(t, endpoint))
 	call := func(command, args string) map[string]any {

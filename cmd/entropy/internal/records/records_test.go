@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var now = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
@@ -163,6 +164,7 @@ func TestLogs(t *testing.T) {
 
 // proves I-5: oversized input is rejected or truncated without being held in memory.
 func TestLimits(t *testing.T) {
+	testenv.Integration(t)
 	cell := strings.Repeat("x", 100<<20)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -17,6 +17,7 @@ const budget = 2 + 15
 var once = withAttempts("sweep", 1)
 
 func TestABlackHoleCostsFewJobs(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for seed := range testenv.Count[uint64](1, 5) {
 		for _, slots := range []int{2, 32} {
@@ -30,6 +31,7 @@ func TestABlackHoleCostsFewJobs(t *testing.T) {
 }
 
 func TestJobsThatFailEverywhereAreNotHeldUp(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, slots := range []int{2, 32} {
 		for _, attempts := range []int{1, 3} {
@@ -41,6 +43,7 @@ func TestJobsThatFailEverywhereAreNotHeldUp(t *testing.T) {
 }
 
 func TestNoWorkerIsTakenFromAUserWhoDidNotFailOnIt(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	w, wronged := HealthyLab(1, testenv.Count(20, 1000))
 	if wronged > 0 || w.Named(entropy.ChannelFailing) == nil || w.Count(entropy.ChannelFast) > 0 {

@@ -74,6 +74,7 @@ func TestAWorkerThatFailsJobsWithoutRetriesIsNamed(t *testing.T) {
 }
 
 func TestASlowWorkerIsNamedAndSparedTheLastJobs(t *testing.T) {
+	testenv.Integration(t)
 	eachFleet(t, func(t *testing.T, fl Fleet, seed uint64, without time.Duration) {
 		repaired := false
 		w := fl.World(true, seed, Until(&repaired, Slow))
