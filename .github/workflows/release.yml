@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 makes a release: packages, programs, checksums, a list of modules, and the image.
+# A tag such as v0.1.0 runs the release check and then makes a release: packages, programs, checksums, a list of modules, and the image.
 name: release
 on:
   push: {tags: ['v*']}
@@ -6,7 +6,13 @@ on:
 permissions: {contents: write, packages: write, id-token: write, attestations: write}
 
 jobs:
+  check:
+    uses: ./.github/workflows/check.yml
+    with: {command: make release-check}
+    permissions: {contents: read}
+
   files:
+    needs: check
     runs-on: ubuntu-22.04 # its C library is as old as the oldest that the packages run with
     steps:
       - uses: actions/checkout@v6
