@@ -25,7 +25,7 @@ func TestContinuesStoredWork(t *testing.T) {
 	bed.Copy("testdata/stored/" + release)
 	// The archive's worker is not started: its spool names cgroups and files outside the test's directory.
 	bed.Sh("tar --no-same-owner -xzf data.tar.gz ./cp && mv cp control")
-	control := bed.Control("--lease-ttl 5m")
+	control := bed.Control("--lease-ttl 5m --ledger-keep=-1s --ledger-keep-counts=-1s") // the stored events must not expire
 	admin, err := entropy.NewClient(entropy.ClientConfig{Server: control.URL(), Token: bed.Read("second-admin.token")})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import "github.com/entropy-fabric/entropy"
 //		State     entropy.State   // the job has ended once it is Succeeded, Failed or Canceled
 //		Reason    entropy.Reason  // machine-readable cause, once the job has failed or was canceled
 //		Message   string          // one-line description of the last failure, refusal or loss
-//		Spec      entropy.JobSpec // the spec as submitted
+//		Spec      entropy.JobSpec // the spec as accepted
 //		SpecHash  string          // identifies the spec, to detect a repeated submission
 //		Principal string          // the user or token that submitted it
 //
@@ -73,7 +73,7 @@ type Job = entropy.Job
 //
 //	type Retry struct {
 //		MaxAttempts  int              // the job fails after this many failed attempts; 0 means 3
-//		MaxLosses    int              // the same for attempts that are lost with their worker; 0 means 5
+//		MaxLosses    int              // the same for lost attempts, once a second worker (if any) was tried; 0 means 5
 //		NoRetry      bool             // once started, never run again for any reason
 //		LostTimeout  entropy.Duration // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h
 //		Backoff      entropy.Duration // delay before the second attempt; 0 means 1 s
@@ -102,14 +102,14 @@ type Retry = entropy.RetryPolicy
 //		Cwd     string // absolute directory on the worker; "" means a fresh scratch directory
 //
 //		Queue    string            // the queue to wait in; "" means "default"
-//		Tenant   string            // the owning tenant; "" means the user's own, or "default" for an administrator
+//		Tenant   string            // the owner; "" means the parent's or the user's, or "default" for an admin
 //		Priority int               // from -100 to 100; higher starts first
 //		Labels   map[string]string // free-form metadata for display and filtering
 //		Require  map[string]string // labels the worker must carry
 //
-//		Resources      entropy.Resources    // CPUs, memory and GPUs reserved while the job runs, in addition to one slot
+//		Resources      entropy.Resources    // reserved beside a slot; in Go, {"cpu": CPUs(2), "mem": Bytes(n), "gpu": Unit}
 //		GPU            string               // required GPU model, such as "h100"; see Device.Suits
-//		GPUMemory      entropy.Amount       // minimum memory of each GPU, in bytes
+//		GPUMemory      entropy.Amount       // minimum memory of each GPU, in bytes; in Go, write Bytes(40 << 30)
 //		AnyOf          []entropy.Need       // alternative requirements, in order of preference; see Needs
 //		Preemptible    bool                 // may be stopped and requeued for a more urgent job
 //		ConcurrencyKey string               // at most one job per key runs at a time; needs Disconnect.Worker "stop"

@@ -27,14 +27,14 @@ type JobSpec struct {
 	Cwd     string            `json:"cwd,omitempty"` // absolute directory on the worker; "" means a fresh scratch directory
 
 	Queue    string            `json:"queue,omitempty"`    // the queue to wait in; "" means "default"
-	Tenant   string            `json:"tenant,omitempty"`   // the owning tenant; "" means the user's own, or "default" for an administrator
+	Tenant   string            `json:"tenant,omitempty"`   // the owner; "" means the parent's or the user's, or "default" for an admin
 	Priority int               `json:"priority,omitempty"` // from -100 to 100; higher starts first
 	Labels   map[string]string `json:"labels,omitempty"`   // free-form metadata for display and filtering
 	Require  map[string]string `json:"require,omitempty"`  // labels the worker must carry
 
-	Resources      Resources    `json:"resources,omitempty"`       // CPUs, memory and GPUs reserved while the job runs, in addition to one slot
+	Resources      Resources    `json:"resources,omitempty"`       // reserved beside a slot; in Go, {"cpu": CPUs(2), "mem": Bytes(n), "gpu": Unit}
 	GPU            string       `json:"gpu,omitempty"`             // required GPU model, such as "h100"; see Device.Suits
-	GPUMemory      Amount       `json:"gpu_mem,omitempty"`         // minimum memory of each GPU, in bytes
+	GPUMemory      Amount       `json:"gpu_mem,omitempty"`         // minimum memory of each GPU, in bytes; in Go, write Bytes(40 << 30)
 	AnyOf          []Need       `json:"any_of,omitempty"`          // alternative requirements, in order of preference; see Needs
 	Preemptible    bool         `json:"preemptible,omitempty"`     // may be stopped and requeued for a more urgent job
 	ConcurrencyKey string       `json:"concurrency_key,omitempty"` // at most one job per key runs at a time; needs Disconnect.Worker "stop"
@@ -156,9 +156,9 @@ type Job struct {
 	Number    uint64     `json:"number,omitempty"`    // short alternative to the ID, never reused; 0 if the job is older than job numbers
 	Version   uint64     `json:"version"`             // number of events applied
 	State     State      `json:"state"`               // the job has ended once it is Succeeded, Failed or Canceled
-	Reason    Reason     `json:"reason,omitempty"` // machine-readable cause, once the job has failed or was canceled
+	Reason    Reason     `json:"reason,omitempty"`    // machine-readable cause, once the job has failed or was canceled
 	Message   string     `json:"message,omitempty"`   // one-line description of the last failure, refusal or loss
-	Spec      JobSpec    `json:"-"`                   // the spec as submitted
+	Spec      JobSpec    `json:"-"`                   // the spec as accepted
 	SpecHash  string     `json:"spec_hash"`           // identifies the spec, to detect a repeated submission
 	Principal string     `json:"principal,omitempty"` // the user or token that submitted it
 

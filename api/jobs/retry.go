@@ -14,7 +14,7 @@ import (
 // that doubles from 1 s to 5 min.
 type RetryPolicy struct {
 	MaxAttempts  int           `json:"max_attempts,omitempty"`  // the job fails after this many failed attempts; 0 means 3
-	MaxLosses    int           `json:"max_losses,omitempty"`    // the same for attempts that are lost with their worker; 0 means 5
+	MaxLosses    int           `json:"max_losses,omitempty"`    // the same for lost attempts, once a second worker (if any) was tried; 0 means 5
 	NoRetry      bool          `json:"no_retry,omitempty"`      // once started, never run again for any reason
 	LostTimeout  core.Duration `json:"lost_timeout,omitzero"`   // with NoRetry: how long a lost job waits for its worker to report; 0 means 24 h
 	Backoff      core.Duration `json:"backoff,omitzero"`        // delay before the second attempt; 0 means 1 s

@@ -10,7 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 )
 
-// This file connects a run to package jobdir, and decides which jobs use it.
+// This file connects a run to package jobdir, and decides which jobs use it. Three other places must select the same
+// jobs: lockname.Lost, the agent's checkUnlocked, and shipped.Is.
 
 // inPlace reports whether the job runs in the submitter's directory. The agent sets Cwd if this worker shares it.
 func (it *StartItem) inPlace() bool {
