@@ -410,6 +410,7 @@ func TestRecoverEndsWhatWasLeft(t *testing.T) {
 
 // A run waits until its cgroup is empty, and another process may remove the empty cgroup first.
 func TestARemovedCgroupIsEmpty(t *testing.T) {
+	testenv.Root(t, "create cgroups")
 	e := testEngine(t, t.TempDir())
 	if e.groups == nil {
 		t.Skip("cgroups are unavailable")
