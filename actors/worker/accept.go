@@ -465,7 +465,11 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 			s.refuse([]entropy.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
 			return
 		}
-		s.begin([]entropy.Assignment{a})
+		if agreed := s.ack([]entropy.Assignment{a}); len(agreed) > 0 {
+			s.start(agreed, halt{})
+		} else {
+			s.n.dropDir(&a)
+		}
 	case <-timer.C:
 		acked.Store(true)
 		agreed := s.ack([]entropy.Assignment{a})

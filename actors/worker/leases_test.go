@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"io/fs"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -69,17 +71,22 @@ func TestOwnJobIsAssignedAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		silence   time.Duration // how long heartbeats still fail after the expiry
 		ackWithin time.Duration // if set, the ACK timeout that the worker is told
-		shortJobs int           // these make the worker claim ahead
+		input     bool
+		shortJobs int // these make the worker claim ahead
 	}{
 		"prompt heartbeat": {},
+		"with an input":    {input: true},
 		"late heartbeat":   {silence: 2 * time.Second, ackWithin: time.Second},
 		"claimed ahead":    {silence: 2 * time.Second, shortJobs: 80},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtually(t, func(t *testing.T, f *fabric) {
 				f.noGrants = true
-				f.startSleeper("w", 2)
-				a := f.submit("a", sleep(time.Minute))
+				n, spec := f.startSleeper("w", 2), sleep(time.Minute)
+				if c.input {
+					spec.Inputs = []entropy.Input{{Path: "in", SHA256: f.putBlob([]byte("x")), Size: 1}}
+				}
+				a := f.submit("a", spec)
 				pass(leaseTTL)
 				var expiry time.Time
 				f.do(func() {
@@ -99,6 +106,13 @@ func TestOwnJobIsAssignedAgain(t *testing.T) {
 				if a.next.id == "" || a.next.runs > 0 || j.Attempts[0].End != entropy.EndSucceeded || j.Losses > 0 {
 					t.Errorf("%d losses, attempts %+v", j.Losses, j.Attempts)
 				}
+				pass(time.Second)
+				f.must(filepath.WalkDir(n.conf.DataDir, func(path string, _ fs.DirEntry, err error) error {
+					if filepath.Base(path) == string(a.next.id) {
+						t.Errorf("the revoked assignment has left %s", path)
+					}
+					return err
+				}))
 			})
 		})
 	}

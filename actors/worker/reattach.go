@@ -48,13 +48,13 @@ func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
 	return s.earlierAttempt(a) != nil
 }
 
-// earlierAttempt returns a running attempt of the assignment's job, or nil. The caller holds s.mu.
+// earlierAttempt returns another ACKed attempt of the assignment's job, or nil. The caller holds s.mu.
 func (s *slots) earlierAttempt(a *entropy.Assignment) *holding {
 	if a.Attempt <= 1 {
 		return nil
 	}
-	for _, h := range s.held {
-		if h.job == a.JobID && h.settled {
+	for id, h := range s.held {
+		if h.job == a.JobID && h.acked && id != a.AssignmentID {
 			return h
 		}
 	}
