@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
+
+var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWorkerHistories")
 
 // history is a random sequence of jobs and faults. Its seed fixes that sequence, but not the order of the goroutines or
 // their backoffs, so repeat a failed seed with -count.
@@ -24,7 +27,8 @@ type history struct {
 // and restarts. Afterward every job ends with the result of its accepted attempt, and the workers hold nothing.
 func TestWorkerHistories(t *testing.T) {
 	t.Parallel()
-	for seed := range testenv.Count[uint64](3, 300) {
+	for i := range testenv.Count[uint64](3, 300) {
+		seed := *firstSeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			virtually(t, func(t *testing.T, f *fabric) {
 				h := &history{fabric: f, rng: rand.New(rand.NewPCG(seed, 0)), canceled: map[entropy.JobID]bool{}}

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Missing skips a test that lacks a prerequisite. Under .ci/run and make release-check, it fails the test instead.
+// Missing skips a test that lacks a prerequisite. Under .ci/run, make release-check and make soak, it fails the test.
 func Missing(t testing.TB, format string, args ...any) {
 	t.Helper()
-	if Selected() == TierRelease || Selected() == TierIntegration && os.Getenv("CI") != "" {
+	if Selected() == TierRelease || Selected() == TierSoak || Selected() == TierIntegration && os.Getenv("CI") != "" {
 		t.Fatalf(format, args...)
 	}
 	t.Skipf(format, args...)

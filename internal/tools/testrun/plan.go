@@ -30,8 +30,8 @@ var mixed = []string{"./api/core", "./actors/sim", "./actors/analyzer/live", "./
 // fabric runs the real servers under the detector in any case.
 var endToEnd = []string{"./internal/testing/hostcheck", "./cluster/dashboard", "./cmd/entropy", "./journeys", "./examples/...", "./clients/..."}
 
-// peripheral lists the packages that are costly under the race detector and have little concurrency of their own. Only
-// the release check uses it for them.
+// peripheral lists the packages that are costly under the race detector and have little concurrency of their own. The
+// integration check runs them without it.
 var peripheral = []string{
 	"./actors/sim", "./actors/harness", "./actors/analyzer/live", "./actors/action", "./actors/worker/checkpoint", "./cmd/...", "./entropytest",
 	"./internal/testing/...", "./internal/tools/...", "./persistence/backup", "./persistence/graphdb", "./persistence/ledger/...",
