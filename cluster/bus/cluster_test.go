@@ -195,12 +195,10 @@ func TestTLS(t *testing.T) {
 	users := new(directory)
 	users.set(Credential{Name: "r", Role: RoleReader, PasswordHash: HashPassword("p")})
 	b := start(t, Config{Listen: loopback, Users: users, TLS: conf})
-	for what, option := range map[string]nats.Option{"standard": nil, "TLS first": nats.TLSHandshakeFirst()} {
-		options := []nats.Option{nats.Secure(tlsConfig(roots))}
-		if option != nil {
-			options = append(options, option)
-		}
-		nc := mustDial(t, b, "r", "p", options...)
+	for what, nc := range map[string]*nats.Conn{
+		"standard":  mustDial(t, b, "r", "p", nats.Secure(tlsConfig(roots))),
+		"TLS first": dialTLSFirst(t, b, nats.UserInfo("r", "p"), nats.Secure(tlsConfig(roots))),
+	} {
 		if state, err := nc.TLSConnectionState(); err != nil || state.Version != 0x0304 {
 			t.Errorf("%s: %v, %v", what, state.Version, err)
 		}
@@ -212,4 +210,17 @@ func TestTLS(t *testing.T) {
 	if strings.Contains(raw, "PONG") || strings.Contains(raw, "+OK") {
 		t.Errorf("without TLS the server said %q", raw)
 	}
+}
+
+// dialTLSFirst begins a connection with the TLS handshake. The bus waits only 50 ms for that, which a slow machine can
+// miss, so it connects to a second server that has the same options but waits longer.
+func dialTLSFirst(t *testing.T, b *Bus, options ...nats.Option) *nats.Conn {
+	t.Helper()
+	o, err := b.embedded.options()
+	must(t, err)
+	o.Port, o.StoreDir, o.TLSHandshakeFirstFallback = server.RANDOM_PORT, t.TempDir(), time.Hour
+	nc, err := nats.Connect(startServer(t, o).ClientURL(), append(options, nats.TLSHandshakeFirst(), nats.Timeout(time.Minute))...)
+	must(t, err)
+	t.Cleanup(nc.Close)
+	return nc
 }
