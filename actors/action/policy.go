@@ -68,8 +68,8 @@ func (l *Line) Len() int { return len(l.all) }
 func (l *Line) Follow(a *entropy.Action, now time.Time) {
 	e := l.all[a.ID]
 	if e != nil {
-		if a.Version < e.version {
-			return // the state loaded from the journal is newer
+		if e.version > 0 && a.Version <= e.version {
+			return // the state loaded from the journal already includes this one
 		}
 		e.version = a.Version
 		l.recordOutcome(e, a, now)
