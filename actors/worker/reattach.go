@@ -29,6 +29,9 @@ func (s *session) takeAfterHeartbeat(reported <-chan struct{}, a entropy.Assignm
 // awaitReattach returns a channel that is closed after the next heartbeat, if an earlier attempt of the assignment's job
 // is still running. It returns nil if there is none, or if the assignment has already waited.
 func (s *slots) awaitReattach(a *entropy.Assignment) <-chan struct{} {
+	if a.Attempt <= 1 {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.earlierAttempt(a)
@@ -43,6 +46,9 @@ func (s *slots) awaitReattach(a *entropy.Assignment) <-chan struct{} {
 
 // runsEarlierAttempt reports whether an earlier attempt of the assignment's job is still running.
 func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
+	if a.Attempt <= 1 {
+		return false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.earlierAttempt(a) != nil
@@ -50,9 +56,6 @@ func (s *slots) runsEarlierAttempt(a *entropy.Assignment) bool {
 
 // earlierAttempt returns another ACKed attempt of the assignment's job, or nil. The caller holds s.mu.
 func (s *slots) earlierAttempt(a *entropy.Assignment) *holding {
-	if a.Attempt <= 1 {
-		return nil
-	}
 	for id, h := range s.held {
 		if h.job == a.JobID && h.acked && id != a.AssignmentID {
 			return h
