@@ -48,9 +48,6 @@ func whatIsRead(t *testing.T, r *role, b *bench, data string) []string {
 // worker or another job, even under a single `entropy up`. With a data directory from an older release, jobs keep
 // running as root by default, and `entropy doctor` reports that.
 func TestJobsReadNothingOfOthers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	testenv.Root(t, "run jobs as other accounts")
 	for _, c := range []struct {
 		name  string
@@ -109,9 +106,6 @@ func doctorOf(t *testing.T, b *bench, data string) string {
 
 // proves S-4: a non-root worker reports what its jobs can read, and rejects isolation settings that it cannot enforce.
 func TestWorkerThatIsNotRoot(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	testenv.Root(t, "switch to another account")
 	dir := openDir(t)
 	binary := filepath.Join(dir, "entropy")

@@ -13,9 +13,6 @@ import (
 // proves S-4: a worker runs only the jobs that its allow file permits, and a job that no worker permits shows the
 // reason. A change to the file applies to the next job. S-5 attack 13: a refusal does not count as a failed attempt.
 func TestAllow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	data, file := t.TempDir(), filepath.Join(t.TempDir(), "allow.yaml")
 	allow := func(text string) {
 		t.Helper()

@@ -161,9 +161,6 @@ func TestVerifyAsAPersonDoes(t *testing.T) {
 
 // proves that a second signal ends a command that is stuck in its shutdown. The test runs itself as that command.
 func TestSecondSignal(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a process")
-	}
 	const child = "STUCK_IN_SHUTDOWN"
 	if os.Getenv(child) != "" {
 		ctx, _, _ := untilSignal(t.Context())
@@ -185,9 +182,6 @@ func TestSecondSignal(t *testing.T) {
 
 // proves that a waiting client exits with 128 plus the signal number.
 func TestSignalsOfAClient(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	n := newNetwork(t)
 	id := strings.TrimSpace(n.ok(t, "submit", "--", "true"))
 	file := program.Entropy(t)

@@ -94,9 +94,6 @@ func (s *screen) exit() int {
 // client is killed. At a terminal, it receives keystrokes and window sizes, and the user's terminal is restored
 // afterwards. A port on the worker can be forwarded.
 func TestRunAsIfItRanHere(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	data := t.TempDir()
 	up := []string{"up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--slots", "4", "--no-bus", "--no-gossip", "--no-analyzer", "--no-rules", "--container-runtime", "none"}
 	r := startRole(t, up...)

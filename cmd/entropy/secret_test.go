@@ -10,9 +10,6 @@ import (
 // proves S-5 by hand: a secret can be set from standard input or a file, listed without its value, read by a job, and
 // removed. Invalid input is reported.
 func TestSecretCommands(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
 	admin := r.client(t, data)

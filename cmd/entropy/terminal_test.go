@@ -202,9 +202,6 @@ func TestSlurmNames(t *testing.T) {
 
 // On a terminal, `entropy up` prints its startup message and no routine log lines.
 func TestUpOnATerminal(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts processes")
-	}
 	data := t.TempDir()
 	tty, screen, cmd := onTerminal(t, new(role), data, "up", "--data", data, "--listen", "127.0.0.1:0", "--nats-listen", "127.0.0.1:0",
 		"--gossip-listen", "127.0.0.1:0", "--no-discovery", "--container-runtime", "none")

@@ -34,9 +34,6 @@ func TestMain(m *testing.M) {
 // The program itself fails on any deviation.
 func TestTheDemonstration(t *testing.T) {
 	testenv.Integration(t)
-	if testing.Short() {
-		t.Skip("it starts four processes and a batch")
-	}
 	bin := t.TempDir()
 	program.Compile(t, bin, "./prove")
 	var out bytes.Buffer
