@@ -78,7 +78,7 @@ func (m *machine) linger(ctx context.Context) error {
 // of systemd.
 const userKeys = `[Unit] Description Documentation After StartLimitIntervalSec
 	[Service] Type NotifyAccess Environment EnvironmentFile ExecStart ExecStop Restart RestartSec RestartPreventExitStatus
-	KillMode KillSignal TimeoutStartSec TimeoutStopSec Delegate OOMPolicy TasksMax LimitNOFILE UMask NoNewPrivileges
+	KillMode KillSignal TimeoutStartSec TimeoutStopSec Delegate OOMPolicy TasksMax LimitNOFILE LimitMEMLOCK UMask NoNewPrivileges
 	[Install] WantedBy`
 
 // userUnit derives a user service from a system service.
