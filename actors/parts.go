@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"github.com/entropy-fabric/entropy/actors/internal/accounts"
 	"github.com/entropy-fabric/entropy/actors/internal/actions"
 	"github.com/entropy-fabric/entropy/actors/internal/admission"
 	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
@@ -24,6 +25,7 @@ type parts struct {
 	*scheduleService
 
 	gate        *admission.Gate
+	accounts    *accounts.Registry
 	actions     actions.Manager
 	checkpoints checkpoints.Manager
 	content     content.Manager
@@ -63,6 +65,7 @@ func (s *System) newParts() (p parts) {
 	p.ends = &mail.EndIndex{Jobs: cfg.Journal.Jobs, Events: s.treeJournal.JobEvents, Bell: s.bell, Open: s.trees.isOpen}
 	p.mailService = mail.New(mail.Config{Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Unfinished: s.trees.unfinished})
+	p.accounts = &accounts.Registry{Journal: cfg.Journal, Policy: s.policy.Load, Now: cfg.Now, FindJob: s.jobs.Find, UsersAdded: cfg.UsersAdded}
 	p.resultService = results.New(s.jobs, cfg.Store)
 	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service
 	p.diskService, p.contentService, p.checkpointService = p.disk.Service, p.content.Service, p.checkpoints.Service

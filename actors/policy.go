@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // loadPolicy loads the policy from the journal.
@@ -31,6 +32,9 @@ func (s *System) Policy(context.Context) (entropy.Policy, error) { return *s.pol
 func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Operation) (entropy.Policy, error) {
 	if err := p.Validate(); err != nil {
 		return entropy.Policy{}, err
+	}
+	if _, err := uidrange.Parse(p.UIDRange); err != nil {
+		return entropy.Policy{}, entropy.Errorf(entropy.CodeInvalid, "%v", err)
 	}
 	s.removal.RLock()
 	defer s.removal.RUnlock()

@@ -134,6 +134,9 @@ type Config struct {
 	// if it is not a user. It reports false for a removed user or a revoked token. It must not block. Nil means
 	// that owners keep the permissions with which they created their jobs and schedules.
 	User func(principal string) (entropy.Principal, bool)
+	// UsersAdded returns when each user with the given name was added, oldest first, including removed users. It must
+	// not block. Nil means that names are never reused.
+	UsersAdded func(name string) []time.Time
 	// CheckSecrets returns an error if a job's stored secrets do not exist. Nil means that they are not checked.
 	CheckSecrets func(ctx context.Context, spec *entropy.JobSpec) error
 	// Heard is called with the assignments that each heartbeat lists. It returns the members of multi-node jobs that

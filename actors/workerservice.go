@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // caller identifies the calling worker by its credential, and returns its ID and session.
@@ -70,6 +71,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	if m.Successor, err = s.isSuccessor(ctx, id, r.KeyHash); err != nil {
 		return entropy.Registered{}, err
 	}
+	m.Accounts = nil // they have their own events
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
 	reply.Evacuations, reply.Conditions = true, true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
@@ -78,6 +80,9 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
 		err = cmp.Or(s.addLeaseTTLs(ctx, r.Inventory, reply.Held), s.saveHeard(ctx, id))
+	}
+	if err == nil && r.Labels[uidrange.Label] != "" {
+		err = s.accounts.Adopt(ctx, id, r.Accounts)
 	}
 	return reply, err
 }
@@ -117,12 +122,20 @@ func answer[T any](ctx context.Context, q es.Question) (out T, err error) {
 
 // Claim implements entropy.WorkerService.
 func (s *System) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
-	_, ref, err := s.caller(ctx)
+	w, ref, err := s.caller(ctx)
 	if err != nil {
 		return entropy.ClaimReply{}, err
 	}
+	info, _ := s.registry.Info(w)
+	needsAccounts := info.Labels[uidrange.Label] != ""
+	if needsAccounts && !s.accounts.Reported(w) && entropy.Generation(s.cfg.Journal.Position().Epoch) > 0 {
+		return entropy.ClaimReply{}, entropy.Errorf(entropy.CodeStale, "a restore or promotion may have lost accounts that %s has", w).WithHint("register again")
+	}
 	reply, err := answer[entropy.ClaimReply](ctx, ref.Ask(ctx, &fleet.Claim{ClaimRequest: r}))
 	reply.Assignments = s.withLostLocks(ctx, reply.Assignments)
+	if needsAccounts {
+		reply.Assignments, reply.Ahead = s.accounts.Fill(ctx, reply.Assignments), s.accounts.Fill(ctx, reply.Ahead)
+	}
 	return reply, err
 }
 

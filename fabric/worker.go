@@ -71,9 +71,15 @@ type WorkerConfig struct {
 	// Allow is the path of an allowlist file that restricts the commands on this worker; see docs/security/allowlists.md.
 	// If it is "", commands may do anything that the worker's account may.
 	Allow string
-	// RunAs selects the account under which jobs run: "worker" (the default), "job", "submitter", "auto", or the
+	// RunAs selects the account under which jobs run: "worker" (the default), "job", "user-account", "submitter", "auto", or the
 	// name of an account; see docs/security/job-isolation.md.
 	RunAs string
+	// UIDRange is the range of UIDs that the worker accepts for users' lasting accounts, as FIRST-LAST. "" means the
+	// control plane's default.
+	UIDRange string
+	// HomeSize is the size in bytes above which caches are removed from a lasting account's home directory. 0 means a
+	// tenth of the disk, and at least 4 GiB.
+	HomeSize int64
 
 	// Limits enforces each job's requested memory and CPUs, and the maximums for all jobs; see
 	// docs/security/resource-limits.md. The zero value enforces no limits.
@@ -140,7 +146,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 		Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.withActorClients(w.server), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, HealthCheck: cfg.HealthCheck,
-		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
+		CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, UIDRange: cfg.UIDRange, HomeSize: cfg.HomeSize, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err

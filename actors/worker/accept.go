@@ -230,6 +230,9 @@ func (n *Node) preflight(a *entropy.Assignment, fit bool) error {
 	if ex == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker does not run jobs of this kind")
 	}
+	if err := n.accounts.admit(a); err != nil {
+		return err
+	}
 	if err := n.placeBatch(a); err != nil {
 		return err
 	}
@@ -396,7 +399,9 @@ func (n *Node) startItem(a *entropy.Assignment, h halt) supervisor.StartItem {
 		GPUs: n.grant(a), Limits: n.conf.Limits.of(a), Secrets: n.secretsOf(a.AssignmentID),
 		Key: n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0}
 	n.confine(&item, a)
-	item.As = n.accountOf(a)
+	if item.As = n.accountOf(a); item.As.Allotted {
+		item.Slots, item.Note = n.conf.Slots, strings.Trim(item.Note+"; "+n.accounts.useHome(a), "; ")
+	}
 	return item
 }
 

@@ -10,8 +10,10 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
@@ -21,6 +23,8 @@ const (
 	RunAsJob       = "job"       // a temporary account for each job
 	RunAsSubmitter = "submitter" // the local account with the submitter's name; RunAsJob if there is none
 	RunAsAuto      = "auto"      // RunAsJob, unless the worker cannot switch accounts or its data directory has been used with RunAsWorker
+
+	RunAsUserAccount = "user-account" // a lasting account for each user and tenant, whose UID the control plane allots
 )
 
 // accounts selects the account that each job runs as.
@@ -28,6 +32,8 @@ type accounts struct {
 	who    string // never RunAsAuto
 	groups []int  // additional supplementary groups
 	named  runas.Account
+	uids   uidrange.Range
+	homes  *homes.Store // nil unless commands run with RunAsUserAccount
 
 	mu     sync.Mutex
 	people map[string]cachedAccount
@@ -74,7 +80,7 @@ func newAccounts(value string) (*accounts, error) {
 		return a, nil
 	case RunAsAuto:
 		return a, nil
-	case RunAsJob, RunAsSubmitter:
+	case RunAsJob, RunAsSubmitter, RunAsUserAccount:
 		if !runas.CanChange() {
 			return nil, errNotRoot(who)
 		}
@@ -85,7 +91,7 @@ func newAccounts(value string) (*accounts, error) {
 	switch a.named, err = runas.Lookup(who); {
 	case err != nil:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot run jobs under the account %q: %v", who, err).
-			WithHint("use worker, job, submitter or an account name")
+			WithHint("use worker, job, user-account, submitter or an account name")
 	case a.named.UID == os.Geteuid():
 		a.who = RunAsWorker
 	case a.named.UID == 0:
@@ -104,6 +110,11 @@ func (a *accounts) of(job *entropy.Assignment) runas.Account {
 	case RunAsSubmitter:
 		if p := a.submitterAccount(job.Submitter); p.UID != 0 {
 			return p.With(a.groups)
+		}
+	case RunAsUserAccount:
+		// A directory probe has no account. The range keeps out root and local users even before admit has run.
+		if a.homes != nil && job.Account != nil && a.uids.Contains(job.Account.UID) {
+			return a.homes.Account(*job.Account).With(a.groups)
 		}
 	case RunAsJob:
 	default:
@@ -188,6 +199,7 @@ func (n *Node) openGuards() error {
 			return err
 		}
 	}
+	previous := g.Now
 	if g.Now = n.accounts.who; g != n.guards {
 		if err := g.Save(n.conf.DataDir); err != nil {
 			return err
@@ -200,5 +212,5 @@ func (n *Node) openGuards() error {
 	case os.Geteuid() == 0:
 		n.log.Warn("jobs run as root and can read everything on this host; use --run-as job to give each job its own account")
 	}
-	return nil
+	return n.openHomes(previous)
 }

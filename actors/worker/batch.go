@@ -47,7 +47,7 @@ func (n *Node) placeBatch(a *entropy.Assignment) error {
 	case b.Copy:
 		return nil
 	}
-	err := n.checkDirectory(&b.Dir, b.Variables[dirid.ParentsVariable], a.Submitter)
+	err := n.checkDirectory(&b.Dir, b.Variables[dirid.ParentsVariable], a)
 	switch {
 	case err == nil:
 		a.Spec.Cwd, a.Spec.Project = b.Dir.Path, nil
@@ -84,7 +84,7 @@ func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	start = cmp.Or(start, new(shipped.Start))
 	a.Spec.Batch, a.AckTimeout = new(*a.Spec.Batch), a.AckTimeout/2
 	b := a.Spec.Batch
-	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.checkDirectory(&b.Dir, "", a.Submitter) != nil; !b.Copy {
+	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.checkDirectory(&b.Dir, "", &a) != nil; !b.Copy {
 		a.Spec.Project = nil
 	}
 	s.take([]entropy.Assignment{a})
@@ -121,10 +121,10 @@ var (
 	errOtherDirectory = errors.New("the worker has another directory with that path")
 )
 
-// checkDirectory returns an error if a submitter's jobs cannot run in dir. The optional parents argument identifies the
+// checkDirectory returns an error if a job's account cannot run in dir. The optional parents argument identifies the
 // ancestors of dir. With it, a new directory at the same path under those ancestors is accepted too.
-func (n *Node) checkDirectory(dir *entropy.Directory, parents, submitter string) error {
-	as := n.accounts.equivalentTo(&entropy.Assignment{Submitter: submitter})
+func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entropy.Assignment) error {
+	as := n.accounts.equivalentTo(job)
 	if n.allow != nil {
 		if p, err := n.allow.Policy(); err == nil && !p.AllowsDirectory(dir.Path) {
 			return errors.New("the worker's allowlist does not allow that directory")
@@ -156,7 +156,7 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents, submitter string)
 func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
 	defer conn.Close()
 	problem := ""
-	if err := n.checkDirectory(&p.Dir, "", p.Submitter); err != nil {
+	if err := n.checkDirectory(&p.Dir, "", &entropy.Assignment{Submitter: p.Submitter}); err != nil {
 		problem = err.Error()
 	}
 	_ = json.NewEncoder(conn).Encode(problem) // the control plane may have given up

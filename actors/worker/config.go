@@ -59,10 +59,16 @@ type Config struct {
 	// Allow is the path of the allowlist file; see package allow. If it is empty, commands may do anything that
 	// their account permits.
 	Allow string
-	// RunAs selects the account that commands run as: [RunAsWorker] (the default), [RunAsJob], [RunAsSubmitter],
+	// RunAs selects the account that commands run as: [RunAsWorker] (the default), [RunAsJob], [RunAsUserAccount], [RunAsSubmitter],
 	// [RunAsAuto], or an account name. Groups may follow, as in "job:video,data". The worker must run as root to use
 	// any account other than its own.
 	RunAs string
+	// UIDRange is the range of UIDs that the worker accepts for users' lasting accounts, as FIRST-LAST. "" means the
+	// control plane's default.
+	UIDRange string
+	// HomeSize is the size in bytes above which caches are removed from a lasting account's home directory. 0 means a
+	// tenth of the disk, and at least 4 GiB.
+	HomeSize int64
 	// Limits enforces each command's resource requests and the worker's per-job maximums.
 	// The zero value enforces nothing.
 	Limits Limits

@@ -66,9 +66,10 @@ func (n *Node) describe() entropy.Registration {
 	if outdated {
 		labels[labelSupervisor] = "outdated"
 	}
+	recorded := n.accounts.describe(labels)
 	return entropy.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
 		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: n.gpus.register(devices),
-		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers)), Origin: n.origin}
+		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers)), Origin: n.origin, Accounts: recorded}
 }
 
 // resources returns the node's capacity: the detected resources, overridden by the configured ones.

@@ -105,6 +105,9 @@ func New(conf Config) (*Node, error) {
 		}
 	}
 	by, err := newAccounts(conf.RunAs)
+	if err == nil {
+		err = by.setRange(conf.UIDRange)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -162,6 +165,9 @@ func (n *Node) Run(ctx context.Context) error {
 	wg.Go(func() { n.paceSaves(life) })
 	wg.Go(func() { n.evacuate(life) })
 	wg.Go(func() { n.tendCache(life) })
+	if n.accounts.homes != nil {
+		wg.Go(func() { n.accounts.homes.Run(life) })
+	}
 	for _, check := range n.checks {
 		wg.Go(func() { check.Run(life, func(reason string) { n.conditionChanged(life, reason) }) })
 	}

@@ -210,7 +210,7 @@ func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*en
 // adapt adds the container runtime and this agent's environment to a start request. It returns an error if the
 // supervisor is too old to run the job under the configured account.
 func (r *remote) adapt(c *supervisor.Client, item *supervisor.StartItem) error {
-	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // the supervisor would run the job under the worker's account
+	if h := c.Hello(); !r.supportsAccounts(&h) {
 		return errors.New("the supervisor runs an older release that does not support job accounts")
 	}
 	if item.Assignment.Spec.Image != "" {

@@ -165,6 +165,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		ctx, cancel := context.WithTimeout(life, callTimeout)
 		reg, err := n.conf.Service.Register(ctx, *r)
 		cancel()
+		err = explainNoAccounts(err)
 		n.publishContact(life, err)
 		if err == nil || unreachable(err) || !permanentRefusal(err, 0) { // the service is ready even if the control plane is not up yet
 			systemd.Ready(life)

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -61,7 +62,12 @@ func (r *remote) outdated() bool {
 		return false // not connected; the next job start reports the error
 	}
 	h := r.client.Hello()
-	return !h.Complete() || r.accounts.who != RunAsWorker && h.Jobs != r.jobs || r.takeover != nil && r.takeover.Impossible
+	return !h.Complete() || !r.supportsAccounts(&h) || r.takeover != nil && r.takeover.Impossible
+}
+
+// supportsAccounts reports whether a supervisor can run jobs under the configured accounts.
+func (r *remote) supportsAccounts(h *supervisor.Hello) bool {
+	return r.accounts.who == RunAsWorker || h.Jobs == r.jobs && (h.Homes || r.accounts.who != RunAsUserAccount)
 }
 
 // replaceOutdated replaces an outdated supervisor if it is idle, and reports whether the

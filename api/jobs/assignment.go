@@ -25,6 +25,9 @@ type Registration struct {
 
 	// Origin helps to distinguish the worker from one that runs on a copy of its data directory.
 	Origin WorkerOrigin `json:"origin,omitzero"`
+	// Accounts lists the lasting accounts on the worker's host, which a restored control plane may have lost. It is nil
+	// unless the worker runs jobs under such accounts.
+	Accounts []Account `json:"accounts,omitzero"`
 }
 
 // Held is an assignment that a worker holds.
@@ -148,6 +151,10 @@ type Assignment struct {
 	Rank         int               `json:"rank,omitempty"`        // member's rank in a multi-node job, from 0
 	Members      int               `json:"members,omitempty"`     // number of members; 0 for a single-node job
 	Ancestors    []core.JobID      `json:"ancestors,omitempty"`   // see Lineage
+	// Account is the lasting account of the job's owner, for a worker that uses such accounts.
+	Account *Account `json:"account,omitempty"`
+	// AccountError explains why such a worker got no Account.
+	AccountError string `json:"account_error,omitempty"`
 	// SharedArtifacts means that an artifact glob needs a match on only one member; see Completion.Unmatched.
 	SharedArtifacts bool `json:"shared_artifacts,omitempty"`
 	// Places lists the members' locations by rank. The worker receives it in the response to its ACK.

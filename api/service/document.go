@@ -16,6 +16,8 @@ func NewDocument(entity string) core.Document {
 		return new(Policy)
 	case KindFailover:
 		return new(failover)
+	case jobs.KindAccount:
+		return new(jobs.Account)
 	case jobs.KindArray:
 		return new(jobs.Array)
 	case schedules.KindSchedule:

@@ -60,6 +60,9 @@ type Policy struct {
 	IdleGPUAfter core.Duration `json:"idle_gpu_after,omitzero"`
 	// NextJobNumber is the lowest number that a new job gets.
 	NextJobNumber uint64 `json:"next_job_number,omitempty"`
+	// UIDRange is the range of UIDs for users' lasting accounts, as FIRST-LAST. "" means 2010000000-2139999999. A user
+	// who has no UID in the range gets a new account.
+	UIDRange string `json:"uid_range,omitempty"`
 }
 
 // Values of Policy.Remedies and Status.Remedies.

@@ -6,7 +6,9 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/hex"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -222,6 +224,23 @@ func (a *Authenticator) User(principal string) (entropy.Principal, bool) {
 		}
 	}
 	return holder(newest), newest.ID != "" && !newest.Revoked
+}
+
+// UsersAdded returns when each user with the given name was added, oldest first, including removed users. Renewing an
+// expired token does not add a user.
+func (a *Authenticator) UsersAdded(name string) []time.Time {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	added := map[int64]time.Time{} // by Token.Since, which all tokens of a user share
+	for _, t := range a.tokens {
+		if t.Role != entropy.RolePerson || t.Name != name {
+			continue
+		}
+		if first, ok := added[t.Since.UnixMilli()]; !ok || t.CreatedAt.Before(first) {
+			added[t.Since.UnixMilli()] = t.CreatedAt
+		}
+	}
+	return slices.SortedFunc(maps.Values(added), time.Time.Compare)
 }
 
 // matchesCluster reports whether a ticket's cluster ID and CA pin match this cluster.

@@ -27,8 +27,8 @@ var jobFlagGroups = []flagGroup{
 
 var serverFlagGroups = []flagGroup{
 	{"Everyday", "data config listen join name slots label resource log-level"},
-	{"Security", "tls mtls insecure signed-workers trust-lan allow allow-sudo run-as"},
-	{"Job", "limits max-file-size max-processes show-gpus cache-size container-runtime container-arg"},
+	{"Security", "tls mtls insecure signed-workers trust-lan allow allow-sudo run-as uid-range"},
+	{"Job", "limits max-file-size max-processes show-gpus cache-size home-size container-runtime container-arg"},
 	{"Health and power", "health-check allow-sleep battery ups power-delay"},
 	{"Network", "heartbeat lease-ttl profile advertise gossip-listen no-gossip no-discovery use-proxy"},
 	{"Backup and failover", "backup-to backup-every backup-keep backup-key-file backup-scrub-every allow-standby witness"},

@@ -14,6 +14,14 @@ else
 	done
 fi
 
+# Only a worker that has never run gets lasting accounts. The line is not in the packaged file, because an upgrade
+# replaces that file if it is unedited.
+settings=/etc/entropy/worker.env
+if [ -z "$upgrade" ] && [ -f "$settings" ] && [ ! -e /var/lib/entropy-worker/worker-state ] &&
+	[ ! -e /etc/systemd/system/entropy-worker.service ] && ! grep -qE 'RUN_AS=|^[^#]*--data' "$settings"; then
+	printf '\nRUN_AS=user-account\n' >>"$settings"
+fi
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 # Jobs run on: a worker that restarts finds them with its supervisor.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs after the package is removed. Data, tokens and accounts stay: /var/lib/entropy is the
+# Runs after the package is removed. Data, tokens, accounts and homes stay: /var/lib/entropy is the
 # only copy of the journal.
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

@@ -73,6 +73,9 @@ func Jobs(dir string) (string, error) {
 	return g.Jobs, err
 }
 
+// Homes returns the parent directory of the users' homes. Unlike Jobs, which must be set, it has the same name on every worker.
+func (g Guards) Homes() string { return filepath.Join(filepath.Dir(g.Jobs), "entropy-homes") }
+
 // Save replaces the file atomically and durably, because a worker that lost it would lose its default protections.
 func (g Guards) Save(dir string) error {
 	b, err := json.MarshalIndent(g, "", "  ")

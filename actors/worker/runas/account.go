@@ -22,6 +22,9 @@ type Account struct {
 	Shell  string `json:"shell,omitempty"`
 	// Own requests a UID and GID that no other running job has. A [Pool] allocates them.
 	Own bool `json:"own,omitempty"`
+	// Allotted marks a user's lasting account, whose UID comes from the control plane and whose home the worker manages.
+	// Several jobs may have it at once, so its UID does not identify a job.
+	Allotted bool `json:"allotted,omitempty"`
 }
 
 // Worker reports whether the account is the worker's own.

@@ -52,6 +52,9 @@ type StartItem struct {
 	Broken     string             `json:"broken,omitempty"`   // if set, the job does not run, and this is reported as a worker error
 	Stopped    entropy.Reason     `json:"stopped,omitempty"`  // with Broken: it was stopped before it could run, for this reason
 
+	// Slots is the number of jobs that may run under a lasting account at once; 0 for other accounts.
+	Slots int `json:"slots,omitempty"`
+
 	// AwaitMembers makes the command wait after its setup, until [Client.Proceed].
 	AwaitMembers bool `json:"await_members,omitempty"`
 

@@ -227,7 +227,9 @@ func (r *run) limit(b *slot) (bounds, error) {
 			return bounds{}, fmt.Errorf("apply the job's resource limits: %w", err)
 		}
 	}
-	return l.bounds(by), nil
+	own := l.bounds(by)
+	own.Processes *= uint64(max(1, r.item.Slots)) // RLIMIT_NPROC also counts the other jobs of the account
+	return own, nil
 }
 
 // renew replaces a slot's cgroup with a new one.

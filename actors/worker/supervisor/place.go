@@ -25,7 +25,8 @@ import (
 // makePlace sets up a run's directories, account and mounts.
 func (r *run) makePlace(x *spool.Exit) (err error) {
 	steps := []func() error{
-		r.makeWorkspace, r.makeTemp, r.makeCheckpointDir, r.writeHosts, r.readPlan, r.assignAccount, r.admitToEnvironment, r.mountLayers, r.makePass,
+		r.holdHome, r.makeWorkspace, r.makeTemp, r.makeCheckpointDir, r.writeHosts, r.readPlan,
+		r.assignAccount, r.admitToEnvironment, r.mountLayers, r.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.retryOnShortage(steps[i])
@@ -88,6 +89,9 @@ func (r *run) leftNoTrace() bool {
 // leavePlace offers the run's directories for reuse if they are untouched. Otherwise it removes TMPDIR and revokes
 // the account's access to the workspace.
 func (r *run) leavePlace() {
+	if r.releaseHome != nil {
+		r.releaseHome()
+	}
 	switch p := r.place; {
 	case r.untouched:
 		r.e.spares.keep(p)

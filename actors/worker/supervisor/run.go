@@ -46,6 +46,8 @@ type run struct {
 	batch   *batch.Job   // nil unless it is a batch job; set under mu
 	copy    *jobdir.Copy // its copy of the submitter's directory; nil unless that copy's state is saved
 
+	releaseHome func() // nil unless it holds the home of a lasting account
+
 	tethered bool // its processes must not outlive the supervisor, which holds its directory's lock
 
 	plan    workspace.Plan

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
@@ -77,6 +78,14 @@ func (r *run) giveDirectories() error {
 		return err
 	}
 	return r.e.root.GiveTemp(r.e.root.Temp(r.item.Assignment.AssignmentID), as.UID, as.GID)
+}
+
+// holdHome prepares the home of a lasting account, and protects its caches until the run ends.
+func (r *run) holdHome() (err error) {
+	if r.item.As.Allotted {
+		r.releaseHome, err = homes.Hold(&r.item.As)
+	}
+	return err
 }
 
 // borrow assigns the allocated UID to the run's temporary account. It does nothing if the run uses another kind of account.
@@ -152,7 +161,11 @@ func (r *run) login() []variable {
 	}
 	own := account{name: as.Name, shell: as.Shell}
 	own.fixShell()
-	return own.loginAt(r.e.zone)
+	vars := own.loginAt(r.e.zone)
+	if a := &r.item.Assignment; as.Allotted && a.Spec.Image == "" && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
+		vars = append(vars, variable{"XDG_CACHE_HOME", as.Home + "/.cache"})
+	}
+	return vars
 }
 
 // homes returns the candidates for the run's HOME, best first.
@@ -166,10 +179,13 @@ func (r *run) homes() []string {
 // home returns a writable HOME for the run: the account's home, then the worker's HOME if the job runs as the worker,
 // and otherwise the run's TMPDIR.
 func (r *run) home() (found string) {
-	if found = r.temp; r.item.As.Own && r.item.Assignment.Guest() {
-		found = r.dir.Scratch() // mpirun falls back to HOME if its working directory does not exist on this host
+	switch as := &r.item.As; {
+	case (as.Own || as.Allotted) && r.item.Assignment.Guest():
+		return r.dir.Scratch() // mpirun falls back to HOME if its working directory does not exist on this host
+	case as.Allotted:
+		return as.Home
 	}
-	if !slices.ContainsFunc(r.homes(), filepath.IsAbs) {
+	if found = r.temp; !slices.ContainsFunc(r.homes(), filepath.IsAbs) {
 		return found
 	}
 	_ = r.item.As.Do(func() error {
@@ -193,7 +209,7 @@ func denied(as *runas.Account, err error) error {
 }
 
 func who(as *runas.Account) string {
-	if as.Own {
+	if as.Own || as.Allotted {
 		return "everybody"
 	}
 	return as.Name

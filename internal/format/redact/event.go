@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
@@ -44,6 +45,7 @@ var exports = map[string]exportRule{
 	entropy.KindKeyring:    {keep: []string{"keyring", "principal", "behind"}},
 	entropy.KindAuthority:  {},
 	entropy.KindFailover:   {},
+	jobs.KindAccount:       {},
 }
 
 // Known reports whether the given entity kind has a redaction rule.

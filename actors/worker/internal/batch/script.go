@@ -39,10 +39,10 @@ func (j *Job) Command(env []string) (argv, environ []string, err error) {
 
 // umask returns the job's umask if it may differ from the worker's, and otherwise 0.
 //
-// The job normally gets the submitter's umask. The exception is a temporary account that runs in the submitter's directory: the
-// submitter and the next attempt use other accounts, so the job's files are made as writable as the directory.
+// The job normally gets the submitter's umask. The exception is an account of Entropy's that runs in the submitter's directory: the
+// submitter uses another account, so the job's files are made as writable as the directory.
 func (j *Job) umask() (mask fs.FileMode, differs bool) {
-	if j.As.Own && !j.InCopy {
+	if (j.As.Own || j.As.Allotted) && !j.InCopy {
 		info, err := os.Stat(j.Workdir)
 		if err != nil {
 			return 0, false

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 const policyLong = `Show and change how the scheduler chooses jobs: gates that reserve slots for high-priority
@@ -58,6 +59,9 @@ func policyTable(p *entropy.Policy) *cli.Table {
 	}
 	if p.NextJobNumber > 0 {
 		t.Row("job numbers", "from "+strconv.FormatUint(p.NextJobNumber, 10))
+	}
+	if p.UIDRange != "" {
+		t.Row("UID range", p.UIDRange)
 	}
 	if p.NoRequeue {
 		t.Row("sbatch default", "--no-requeue")
@@ -151,6 +155,7 @@ type policyFlags struct {
 	aging, reserve    time.Duration
 	reassign, lease   time.Duration
 	nextNumber        uint64
+	uidRange          string
 	preempt, remedies string
 	quiet, idleGPU    time.Duration
 	retrying          int
@@ -177,6 +182,8 @@ func policySetCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(s, &f.quiet, "quiet-after", 0, "tell a job's owner when it has shown no activity for this `DURATION`; 0 means 15m")
 	cli.DurationVar(s, &f.idleGPU, "idle-gpu-after", 0, "tell a job's owner when it has left a GPU idle for this `DURATION`; 0 means 30m")
 	s.Uint64Var(&f.nextNumber, "next-job-number", 0, "continue the job numbers at `N`, for example above those of an earlier Slurm cluster")
+	s.StringVar(&f.uidRange, "uid-range", "",
+		"allot the UIDs `FIRST-LAST` for --run-as user-account; users outside it get new accounts; empty means "+uidrange.Default)
 	s.StringArrayVar(&f.gates, "gate", nil,
 		"reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
 	s.StringVar(&f.remedies, "remedies", "", "`MODE` of the remedies for failing and slow workers and stuck jobs: on, or suggest to only suggest them")
@@ -215,6 +222,9 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 	}
 	if given("next-job-number") {
 		p.NextJobNumber = f.nextNumber
+	}
+	if given("uid-range") {
+		p.UIDRange = f.uidRange
 	}
 	if given("no-requeue") {
 		p.NoRequeue = f.noRequeue

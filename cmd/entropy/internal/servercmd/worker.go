@@ -25,6 +25,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/host/awake"
 	"github.com/entropy-fabric/entropy/internal/host/power"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -42,6 +43,8 @@ type workerFlags struct {
 
 	resources []string
 	cacheSize string
+	homeSize  string
+	uidRange  string
 
 	containerRuntime string
 	containerArgs    []string
@@ -69,8 +72,11 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.allow,
 		"allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
 	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto,
-		"`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: "+
-			"job if the worker is root and has never run jobs as root, otherwise worker)")
+		"`ACCOUNT` that runs jobs: job (one per job), user-account (one per user), submitter, worker or an account name, optionally with groups, "+
+			"as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
+	s.StringVar(&f.uidRange, "uid-range", uidrange.Default, "with --run-as user-account, accept only the UIDs `FIRST-LAST` from the control plane")
+	s.StringVar(&f.homeSize, "home-size", "",
+		"with --run-as user-account, remove caches from a home directory that exceeds this `SIZE` (default: a tenth of the disk, at least 4Gi)")
 	s.StringVar(&f.cacheSize,
 		"cache-size", "", "most disk space for cached inputs, projects and environments, a `SIZE` such as 200G (default: a tenth of the disk, at least 4Gi)")
 	s.StringVar(&f.healthCheck, "health-check", "", "shell `COMMAND` to run every 30s and after a job fails; the worker takes no jobs while it fails")
@@ -113,19 +119,30 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if err != nil {
 		return none, err
 	}
-	var cacheSize entropy.Amount
-	if f.cacheSize != "" {
-		if cacheSize, err = cli.Amount("--cache-size ", f.cacheSize); err != nil {
-			return none, err
-		}
-		if cacheSize < 1<<20*entropy.Unit {
-			return none, cli.Usagef("--cache-size %s is less than 1Mi; add a unit, as in 200G", f.cacheSize)
-		}
+	cacheSize, err := diskSize("--cache-size", f.cacheSize)
+	if err != nil {
+		return none, err
 	}
-	return fabric.WorkerConfig{CacheSize: int64(cacheSize / entropy.Unit), Name: entropy.WorkerID(f.name),
+	homeSize, err := diskSize("--home-size", f.homeSize)
+	if err != nil {
+		return none, err
+	}
+	return fabric.WorkerConfig{CacheSize: cacheSize, HomeSize: homeSize, UIDRange: f.uidRange, Name: entropy.WorkerID(f.name),
 		Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
 		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs,
 		HealthCheck: f.healthCheck, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
+}
+
+// diskSize converts the value of a flag to bytes. It returns 0 for an empty value.
+func diskSize(flag, value string) (int64, error) {
+	if value == "" {
+		return 0, nil
+	}
+	size, err := cli.Amount(flag+" ", value)
+	if err == nil && size < 1<<20*entropy.Unit {
+		return 0, cli.Usagef("%s %s is less than 1Mi; add a unit, as in 200G", flag, value)
+	}
+	return int64(size / entropy.Unit), err
 }
 
 // checkLabels refuses labels that no job could ever require.

@@ -52,7 +52,23 @@ func (m *machine) installChecked(ctx context.Context, check func(worker service)
 	if err != nil || worker.data == "" { // usableService reports an unset data directory
 		return err
 	}
-	return check(worker)
+	if err := check(worker); err != nil {
+		return err
+	}
+	return m.chooseAccounts(worker)
+}
+
+// chooseAccounts selects --run-as user-account for a system worker that has never run, unless its settings select a
+// mode. deploy/package/installed.sh does the same for the packages.
+func (m *machine) chooseAccounts(worker service) error {
+	if m.User || worker.InUse() || worker.has("worker-state") || worker.command.Env["RUN_AS"] != "job" {
+		return nil
+	}
+	settings, err := os.ReadFile(m.settingsFile(worker.Name))
+	if err != nil || bytes.Contains(settings, []byte("RUN_AS=")) {
+		return err
+	}
+	return m.setVariable(worker.Name, "RUN_AS", "user-account")
 }
 
 // checkMounts returns an error if the worker is not running and systemd is still waiting to mount a file system. The

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -32,6 +33,9 @@ func uninstall(ctx context.Context, a *cli.App) error {
 		}
 		if s.InUse() {
 			a.Printf("Stopped and disabled %s. Its data stays in %s.\n", s.Name, s.data)
+		}
+		if g, err := guards.Read(filepath.Join(s.data, "worker-state")); err == nil && g.Now == "user-account" {
+			a.Printf("The users' home directories stay in %s.\n", g.Homes())
 		}
 	}
 	for _, name := range append([]string{gpuUnit}, services...) {

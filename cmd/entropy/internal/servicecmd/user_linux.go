@@ -90,5 +90,6 @@ func userUnit(unit, program, data, config string) string {
 		}
 	}
 	return strings.NewReplacer(bareProgram, program, "/var/lib/entropy-worker", data+"/worker", "/var/lib/entropy", data, "/etc/", config+"/",
-		" --run-as job", "", "systemctl ", "systemctl --user ", "multi-user.target", "default.target").Replace(kept.String())
+		" --run-as ${RUN_AS}", "", "Environment=RUN_AS=job\n", "",
+		"systemctl ", "systemctl --user ", "multi-user.target", "default.target").Replace(kept.String())
 }

@@ -9,12 +9,15 @@
   no_log: true
 
 - name: Write the worker's settings
-  ansible.builtin.copy:
-    content: |
-      ENTROPY_SERVER=https://{{ entropy_control_host }}:7600
-      OPTIONS={{ entropy_worker_options }}
-    dest: /etc/entropy/worker.env
+  ansible.builtin.lineinfile: # keeps the RUN_AS line of a first installation
+    path: /etc/entropy/worker.env
+    regexp: "^{{ item.name }}="
+    line: "{{ item.name }}={{ item.value }}"
+    create: true
     mode: "0644"
+  loop:
+    - {name: ENTROPY_SERVER, value: "https://{{ entropy_control_host }}:7600"}
+    - {name: OPTIONS, value: "{{ entropy_worker_options }}"}
   notify: Restart the worker
 
 - name: Start the worker

@@ -1,0 +1,88 @@
+package worker
+
+import (
+	"cmp"
+	"log/slog"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
+)
+
+// This file implements RunAsUserAccount.
+
+const (
+	// maxReportedAccounts keeps a registration within the control plane's size limit.
+	maxReportedAccounts = 2000
+
+	useJobAccounts = "use --run-as job (for the service, RUN_AS=job in /etc/entropy/worker.env)"
+)
+
+// setRange parses Config.UIDRange. It returns an error if jobs need those UIDs, and this host lacks them.
+func (a *accounts) setRange(text string) (err error) {
+	if a.uids, err = uidrange.Parse(text); err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "%v", err)
+	}
+	if a.who == RunAsUserAccount && !homes.Mapped(a.uids) {
+		return entropy.Errorf(entropy.CodeInvalid, "this container lacks the UIDs %s for users' accounts (see /proc/self/uid_map)", a.uids).
+			WithHint("%s, or give every worker and entropy policy set a range that it has, such as --uid-range 40000-59999", useJobAccounts)
+	}
+	return nil
+}
+
+// openHomes opens the users' home directories, if jobs use them. The argument is the mode of the worker's previous start.
+func (n *Node) openHomes(previous string) (err error) {
+	dir := n.guards.Homes()
+	if n.accounts.who == RunAsUserAccount {
+		n.log.Info("each user has a lasting account", slog.String("homes", dir), slog.String("uids", n.accounts.uids.String()))
+		n.accounts.homes, err = homes.Open(homes.Config{Dir: dir, UIDs: n.accounts.uids, Limit: n.conf.HomeSize, Logger: n.log})
+	} else if previous == RunAsUserAccount {
+		n.log.Warn("--run-as is no longer user-account, so jobs cannot use their earlier files; the home directories are kept", slog.String("homes", dir))
+	}
+	return err
+}
+
+// admit returns an error if a command needs a lasting account that it cannot have here. The error is transient, so the
+// job waits for another worker or for the administrator.
+func (a *accounts) admit(job *entropy.Assignment) error {
+	if a.homes == nil || job.Spec.Handler != "" {
+		return nil
+	}
+	if job.Account == nil {
+		return entropy.Errorf(entropy.CodeUnavailable, "the control plane gave the job no account: %s",
+			cmp.Or(job.AccountError, "upgrade it to 0.5.0 or later, or "+useJobAccounts))
+	}
+	if err := a.homes.Admit(*job.Account); err != nil {
+		return entropy.Errorf(entropy.CodeUnavailable, "%v", err)
+	}
+	return nil
+}
+
+// useHome notes that a job is about to start, and returns any news about its home directory.
+func (a *accounts) useHome(job *entropy.Assignment) string {
+	if a.homes == nil || job.Account == nil {
+		return ""
+	}
+	return a.homes.Use(*job.Account)
+}
+
+// describe sets the label with which the worker asks for accounts, and returns the accounts for its registration.
+func (a *accounts) describe(labels map[string]string) []jobs.Account {
+	if delete(labels, uidrange.Label); a.homes == nil {
+		return nil
+	}
+	labels[uidrange.Label] = a.uids.String()
+	list := a.homes.Recorded()
+	return list[:min(len(list), maxReportedAccounts)]
+}
+
+// explainNoAccounts replaces the error with which an older control plane refuses Registration.Accounts.
+func explainNoAccounts(err error) error {
+	if entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "accounts: there is no such field") {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeInvalid, "--run-as user-account needs a control plane of release 0.5.0 or later").
+		WithHint("upgrade the control plane, or %s", useJobAccounts)
+}
