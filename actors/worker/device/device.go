@@ -2,7 +2,7 @@
 //
 // NVIDIA GPUs are read from /proc/driver/nvidia and, if it is installed, from nvidia-smi, which also reports their
 // memory, health and MIG instances. AMD GPUs are read from /sys/class/kfd, and Intel GPUs from /sys/class/drm.
-// Integrated GPUs are ignored.
+// The integrated GPUs of AMD and Intel are ignored.
 //
 // Vendor libraries select devices by index. The indexes given to a job assume PCI bus order, so the job's
 // environment selects that order too.
@@ -42,13 +42,14 @@ type Device struct {
 type Inventory struct {
 	devices []Device
 	doubt   string
+	root    string // Finder.Root
 }
 
 // Finder looks for devices. One goroutine at a time may use it.
 type Finder struct {
 	// Root is the directory below which /proc, /sys and others are read; "" means /.
 	Root string
-	// Path is where nvidia-smi is looked for; "" means PATH.
+	// Path is where nvidia-smi is looked for first; "" means PATH.
 	Path string
 	// Getenv reads the worker's own environment; nil means os.LookupEnv.
 	Getenv func(string) (string, bool)
@@ -66,7 +67,7 @@ func (f *Finder) Find(ctx context.Context) (*Inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &Inventory{devices: slices.Concat(nvidia, f.amd(), f.intel())}
+	v := &Inventory{devices: slices.Concat(nvidia, f.amd(), f.intel()), root: f.Root}
 	next, seen := 0, make(map[string]int)
 	for i := range v.devices {
 		d := &v.devices[i]
@@ -125,7 +126,7 @@ func (v *Inventory) Devices() []entropy.Device {
 
 // Unanswered returns a copy in which the NVIDIA devices are marked as lost, for use when nvidia-smi hangs.
 func (v *Inventory) Unanswered() *Inventory {
-	c := &Inventory{devices: slices.Clone(v.devices), doubt: v.doubt}
+	c := &Inventory{devices: slices.Clone(v.devices), doubt: v.doubt, root: v.root}
 	for i := range c.devices {
 		if d := &c.devices[i]; d.Vendor == NVIDIA {
 			d.Lost, d.Fault = true, "nvidia-smi does not answer"

@@ -18,16 +18,9 @@ func (v *Inventory) Groups(shares []entropy.GPUShare, show bool) (groups []int) 
 		given = v.all()
 	}
 	for _, d := range given {
-		files := []string{d.render}
-		switch d.Vendor {
-		case NVIDIA:
-			files, _ = filepath.Glob("/dev/nvidia*")
-		case AMD:
-			files = append(files, "/dev/kfd")
-		}
-		for _, file := range files {
+		for _, file := range d.files(v.root) {
 			var st unix.Stat_t
-			if unix.Stat(file, &st) != nil || st.Mode&0o006 == 0o006 || st.Mode&0o060 != 0o060 || st.Gid == 0 {
+			if unix.Stat(file, &st) != nil || st.Gid == 0 || (st.Mode>>3)&^st.Mode&0o6 == 0 { // the group may do no more than everyone
 				continue
 			}
 			if g := int(st.Gid); !slices.Contains(groups, g) {
@@ -36,4 +29,25 @@ func (v *Inventory) Groups(shares []entropy.GPUShare, show bool) (groups []int) 
 		}
 	}
 	return groups
+}
+
+// jetsonFiles matches the device files that CUDA opens on a Jetson. Those for debugging have another group, which jobs do not get.
+var jetsonFiles = []string{"/dev/nvmap", "/dev/nvhost-gpu", "/dev/nvhost-ctrl-gpu", "/dev/nvgpu/*/ctrl", "/dev/dri/renderD*"}
+
+// files returns the device files below root that a program opens to use the GPU.
+func (d *Device) files(root string) (files []string) {
+	patterns := []string{d.render}
+	switch d.Vendor {
+	case NVIDIA:
+		if patterns = []string{"/dev/nvidia*", "/dev/dxg"}; unix.Access(root+jetsonFiles[0], unix.F_OK) == nil {
+			patterns = append(patterns, jetsonFiles...)
+		}
+	case AMD:
+		patterns = append(patterns, "/dev/kfd")
+	}
+	for _, pattern := range patterns {
+		found, _ := filepath.Glob(root + pattern) // the patterns are well-formed
+		files = append(files, found...)
+	}
+	return files
 }

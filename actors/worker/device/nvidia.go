@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // nvidia returns the NVIDIA GPUs in bus order, followed by their MIG instances.
@@ -117,10 +118,20 @@ func (f *Finder) rows(out string) (gpus []Device, complaints map[string]string) 
 		for i, v := range values {
 			d.setField(f.fields[i], v)
 		}
+		if total := strings.Trim(values[slices.Index(f.fields, "memory.total")], "[]"); !d.Lost && !d.divided && (total == "N/A" || total == "Not Supported") {
+			d.Memory = f.hostMemory() // it has no memory of its own, like a GB10 or a Jetson
+		}
 		d.ordinal = d.Index
 		gpus = append(gpus, d)
 	}
 	return gpus, complaints
+}
+
+// hostMemory returns the size of the machine's memory in bytes, or 0 if it is unknown.
+func (f *Finder) hostMemory() int64 {
+	var kB int64
+	_, _ = fmt.Sscanf(f.read("/proc/meminfo"), "MemTotal: %d", &kB)
+	return kB << 10
 }
 
 // setField stores one field of nvidia-smi's output in d.
@@ -253,15 +264,11 @@ func profileMemory(profile string) int64 {
 	return 0
 }
 
-// program returns the path of an executable, or "" if it is not found.
+// program returns the path of one of the driver's programs, or "" if it is not found. A Jetson has them in /usr/sbin.
 func (f *Finder) program(name string) string {
-	if f.Path == "" {
-		path, _ := exec.LookPath(name)
-		return path
-	}
-	for _, dir := range filepath.SplitList(f.Path) {
-		path := filepath.Join(dir, name)
-		if fi, err := os.Stat(path); err == nil && fi.Mode()&0o111 != 0 && !fi.IsDir() {
+	dirs := filepath.SplitList(cmp.Or(f.Path, os.Getenv("PATH")))
+	for _, dir := range append(dirs, f.Root+system.WSLDrivers, f.Root+"/usr/sbin") {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil && (f.Path != "" || filepath.IsAbs(path)) {
 			return path
 		}
 	}
