@@ -73,10 +73,11 @@ func warnOfOptions(o slurm.Options, command []string) {
 	}
 }
 
-// limits holds the timeouts after which srun stops its tasks. A value of 0 disables a timeout.
+// limits holds the conditions under which srun stops its tasks. A zero value disables one.
 type limits struct {
-	step time.Duration // measured from the start of the tasks
-	wait time.Duration // measured from the exit of the first task
+	step time.Duration   // measured from the start of the tasks
+	wait time.Duration   // measured from the exit of the first task
+	mpi  <-chan struct{} // a task has called MPI_Init
 }
 
 func parseLimits(o slurm.Options) (limits, error) {
@@ -85,5 +86,5 @@ func parseLimits(o slurm.Options) (limits, error) {
 		return limits{}, fmt.Errorf("invalid --wait %.80q: write a number of seconds", o["wait"])
 	}
 	step, err := slurm.ParseLimit(cmp.Or(o["time"], "0"))
-	return limits{step, time.Duration(seconds) * time.Second}, err
+	return limits{step: step, wait: time.Duration(seconds) * time.Second}, err
 }

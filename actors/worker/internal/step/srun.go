@@ -71,7 +71,9 @@ func (j *Job) srun(args []string) (int, error) {
 		return 1, err
 	}
 	if len(tasks) > 1 && !o.Has("mpi") {
-		warnOfMPI(tasks[0])
+		mpi := j.detectMPI(tasks)
+		defer mpi.close()
+		limit.mpi = mpi.called
 	}
 	if o.Has("pty") {
 		j.assignTerminal(tasks)
@@ -124,6 +126,7 @@ func (j *Job) stepVariables(o slurm.Options, l *layout, shares []share) (map[str
 	if err := errors.Join(err, serr); err != nil {
 		return nil, err
 	}
+	dropOuterDetector(env)
 	names, counts := make([]string, len(shares)), make([]int, len(shares))
 	for i, s := range shares {
 		names[i], counts[i] = j.Nodes[s.rank].Name, l.TasksOn(i)
@@ -214,6 +217,10 @@ func (j *Job) supervise(o slurm.Options, tasks []*task, limit limits, signals <-
 		case <-stragglers:
 			fmt.Fprintf(os.Stderr, "srun: error: the first task exited %v ago, so --wait ends the others\n", limit.wait)
 			highest = max(highest, 1) // fail the step even if the tasks exit with 0 on SIGTERM
+			stop()
+		case <-limit.mpi:
+			fmt.Fprintln(os.Stderr, mpiRefusal)
+			highest, limit.mpi = max(highest, 1), nil
 			stop()
 		case <-kill:
 			send(syscall.SIGKILL)

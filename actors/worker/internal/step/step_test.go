@@ -70,7 +70,8 @@ func TestSrun(t *testing.T) {
 		"another job's GPU":  {`CUDA_VISIBLE_DEVICES=0 srun printenv CUDA_VISIBLE_DEVICES`, "5,7\n", 0},
 		"AMD":                {`srun -n2 --gpus-per-task 1 sh -c 'echo $ROCR_VISIBLE_DEVICES $HIP_VISIBLE_DEVICES'`, "2 0\n3 0\n", 0},
 		"output of one":      {`srun -n2 -o 1 printenv SLURM_PROCID`, "1\n", 0},
-		"mpi4py":             {`echo 'from mpi4py import MPI' >a.py; for o in -n2 -n1 '-n2 --mpi=none'; do srun $o true a.py; done 2>&1 | grep -c mpirun`, "1\n", 0},
+		"no check for MPI":   {`for o in -n1 '-n2 --mpi=none' '-n2 srun --overlap -n1'; do srun $o sh -c 'printf %s $PMI_PORT'; done`, "", 0},
+		"a port scan":        {`srun -n2 bash -c 'exec 3<>/dev/tcp/${PMI_PORT/://}; printf %4096s >&3; cat <&3'`, "", 0},
 		"host file":          {`SLURM_HOSTFILE=f srun true`, "srun: warning: the environment variable SLURM_HOSTFILE is ignored\n", 0},
 		"overcommit":         {`srun -n5 --overcommit true`, "", 0},
 		"highest exit code": {`srun -n2 sh -c 'exit $((SLURM_PROCID + 3))'`,
@@ -113,6 +114,8 @@ func TestRefusals(t *testing.T) {
 		"ENTROPY_BATCH=$PWD srun true":        "names a job that has ended",
 		"scontrol requeue 17":                 "submitted with --no-requeue",
 		"scontrol requeue 18":                 "supports only show hostnames, and requeue of the job itself",
+
+		`srun -n2 bash -c 'exec 3<>/dev/tcp/${PMI_PORT/://}; echo cmd=initack pmiid=$PMI_ID >&3; cat <&3'`: "start it with mpirun",
 	} {
 		if got, code := run(t, j, script); code == 0 || !strings.Contains(got, want) {
 			t.Errorf("%s: exit %d, output %q; want %q", script, code, got, want)
