@@ -2,10 +2,12 @@ package supervisor
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -258,12 +260,23 @@ func TestContainedContract(t *testing.T) {
 func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 	it := boxed(rt, "a", "deaf", "write", "$ENTROPY_ARTIFACT_DIR/ready", "yes", "wait")
 	it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
-	it.Trust = boottime.Now() + 3*time.Second
+	it.Trust = boottime.Now() + time.Hour
 	begin(t, e, it)
 	awaitFile(t, e.root.Dir("a").Artifacts()+"/ready")
-	await.Until(t, "the end of the job, or of its trust", func() bool { return len(processesOf(e, "a")) == 0 || boottime.Now() >= it.Trust })
-	if left := processesOf(e, "a"); len(left) > 0 {
-		t.Errorf("trust has ended, and processes %v run on", left)
+	v, _ := e.runs.Load(entropy.AssignmentID("a"))
+	r := v.(*run)
+	e.watch.Shorten("a", boottime.Now()+2*killLead)
+	await.Until(t, "the job is killed", func() bool { // TestContractEndsBeforeTrust checks when
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.killed
+	})
+	killed := regexp.MustCompile(`(?m)^ShdPnd:\s+\w*[13579bdf]\w\w$`) // SIGKILL is bit 8, and stays set until the process is reaped
+	for _, pid := range processesOf(e, "a") {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if it is gone
+		if strings.HasPrefix(string(status), "Name:\tbox\n") && !killed.Match(status) && !gone(pid) {
+			t.Errorf("process %d was left to the runtime:\n%s", pid, status)
+		}
 	}
 	if c := nextExit(t, e, 0).Completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract {
 		t.Errorf("completion %+v", c)
