@@ -133,7 +133,7 @@ func (r *run) fetchInput(ctx context.Context, in entropy.Input) error {
 
 // stageArtifacts adds the files that the handler left to c, and uploads them.
 func (r *run) stageArtifacts(ctx context.Context, c *entropy.Completion) error {
-	files, err := collect.Gather(ctx, c, &r.Spec, collect.Wanted{Artifacts: r.artifacts()})
+	files, err := collect.Gather(ctx, c, &r.Spec, collect.Wanted{Artifacts: r.artifacts()}, nil)
 	for i := 0; i < len(files) && err == nil; i++ {
 		var f *os.File
 		if f, err = collect.Open(files[i]); err == nil {

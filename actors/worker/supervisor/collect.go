@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
 // stampProject records the time at which the project's files were in place, so that files written later count as the
@@ -49,7 +50,10 @@ func (r *run) collect(x *spool.Exit) {
 	r.interruptible(cancel)
 	r.e.reading.Store(r.item.Assignment.AssignmentID, nil)
 	defer r.e.reading.Delete(r.item.Assignment.AssignmentID)
-	err := r.item.As.Do(func() error { return workspace.Gather(ctx, x, spec, w) })
+	err := r.item.As.Do(func() (err error) {
+		x.Files, err = collect.Gather(ctx, &x.Completion, spec, w, r.e.collectShortage(x.Completion.JobID))
+		return err
+	})
 	r.noteReader(x)
 	if err == nil {
 		r.copy.Save(ctx, x)

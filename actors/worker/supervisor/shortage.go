@@ -7,10 +7,12 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -28,6 +30,30 @@ func isShortage(err error) bool {
 		err = own.error
 	}
 	return system.Shortage(err)
+}
+
+// reservedDescriptors is how many file descriptors slots leave free, at most a quarter of the limit. Slots
+// outlast their runs, so without a reserve they could keep a run from starting its process or reporting its result.
+const reservedDescriptors = 64
+
+// checkReserve returns EMFILE if a new file descriptor is one of the reserve. The kernel hands out the lowest free number.
+func checkReserve(fd uintptr) error {
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-min(reservedDescriptors, limit.Cur/4) {
+		return fmt.Errorf("%w (the worker's limit is %d; raise it with ulimit -n or LimitNOFILE)", unix.EMFILE, limit.Cur)
+	}
+	return nil
+}
+
+// collectShortage returns the function to call each time that a shortage delays the collection of a job's artifacts.
+func (e *Engine) collectShortage(job entropy.JobID) func(error) {
+	var once sync.Once
+	return func(err error) {
+		once.Do(func() {
+			e.log.Warn("the worker is out of a resource; the job's artifacts wait", slog.String("job_id", string(job)), slog.Any("error", err))
+		})
+		go e.slots.close() // the caller's thread has the job's credentials, which cannot remove a cgroup
+	}
 }
 
 // retryOnShortage calls f, a step in starting the process, and retries it during a resource shortage. The run timeout

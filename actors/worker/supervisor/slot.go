@@ -19,6 +19,7 @@ type slot struct {
 	out, err *pipe
 	cgroup   *cgroup // nil if cgroups are unavailable
 	vacant   bool    // its last run is known to have left no process, even without a control group
+	scarce   error   // set if it holds reserved file descriptors
 }
 
 // slots is a pool of reusable slots.
@@ -33,7 +34,18 @@ type slots struct {
 
 const maxFreeSlots = 256
 
+// get returns a slot for a run, unless that would take reserved file descriptors.
 func (s *slots) get() (*slot, error) {
+	b, err := s.getSecond()
+	if err == nil && b.scarce != nil {
+		b.close()
+		return nil, b.scarce
+	}
+	return b, err
+}
+
+// getSecond returns a slot for a run's setup. It may use the reserve, because the runs that wait for the setup hold the rest.
+func (s *slots) getSecond() (*slot, error) {
 	s.mu.Lock()
 	if n := len(s.free); n > 0 {
 		b := s.free[n-1]
@@ -62,6 +74,11 @@ func (s *slots) get() (*slot, error) {
 			s.degrade(err)
 		}
 	}
+	highest := max(b.out.w.Fd(), b.err.w.Fd())
+	if b.cgroup != nil {
+		highest = max(highest, b.cgroup.dir.Fd())
+	}
+	b.scarce = checkReserve(highest)
 	return b, nil
 }
 
@@ -92,7 +109,7 @@ func (s *slots) put(b *slot) {
 	if b.cgroup != nil {
 		reuse = !b.cgroup.killed.Load() && s.cgroups != nil
 	}
-	if reuse = reuse && len(s.free) < maxFreeSlots; reuse {
+	if reuse = reuse && b.scarce == nil && len(s.free) < maxFreeSlots; reuse {
 		b.vacant = false
 		s.free = append(s.free, b)
 	}

@@ -30,7 +30,7 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 	if len(spec.Artifacts) == 0 && !w.Written && w.Artifacts != "" && pristine.Empty(w.Artifacts) {
 		return context.Cause(ctx) // most runs leave nothing, and this check is cheaper than a search
 	}
-	x.Files, err = collect.Gather(ctx, &x.Completion, spec, w)
+	x.Files, err = collect.Gather(ctx, &x.Completion, spec, w, nil)
 	return err
 }
 

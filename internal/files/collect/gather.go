@@ -16,8 +16,9 @@ const maxCanceled = 16 << 20
 // run that lacks a requested artifact becomes a permanent failure. An unsuccessful run keeps its artifacts if the
 // job's spec allows that.
 //
+// During a resource shortage it waits, and calls delayed, unless that is nil, after each try.
 // An error means that ctx ended. The completion is then unchanged.
-func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w Wanted) ([]File, error) {
+func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w Wanted, delayed func(error)) ([]File, error) {
 	if !keepsArtifacts(spec, c) && (!w.Written || !SavesCopy(spec, c)) {
 		return nil, nil
 	}
@@ -32,7 +33,13 @@ func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w
 		w.Since = c.StartedAt.Add(-time.Second) // allow for coarse file timestamps
 	}
 	found, err := Find(ctx, w)
-	for isShortage(err) && retry.Sleep(ctx, time.Second) == nil { // the files exist, so do not fail the job for the worker's shortage
+	for isShortage(err) { // the files exist, so do not fail the job for the worker's shortage
+		if delayed != nil {
+			delayed(err)
+		}
+		if retry.Sleep(ctx, time.Second) != nil {
+			break
+		}
 		found, err = Find(ctx, w)
 	}
 	if ctx.Err() != nil {
