@@ -51,11 +51,11 @@ func (a *accounts) admit(job *entropy.Assignment) error {
 		return nil
 	}
 	if job.Account == nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "the control plane gave the job no account: %s",
+		return entropy.Errorf(entropy.CodeUnavailable, "%sthe control plane allotted none: %s", uidrange.Refusal,
 			cmp.Or(job.AccountError, "upgrade it to 0.5.0 or later, or "+useJobAccounts))
 	}
 	if err := a.homes.Admit(*job.Account); err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "%v", err)
+		return entropy.Errorf(entropy.CodeUnavailable, "%s%v", uidrange.Refusal, err)
 	}
 	return nil
 }

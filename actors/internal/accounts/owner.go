@@ -13,12 +13,13 @@ import (
 // Fill returns a copy of the assignments in which each command has its Account, or else its AccountError.
 func (r *Registry) Fill(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
 	list = slices.Clone(list)
+	created := map[entropy.JobID]time.Time{}
 	for i := range list {
 		a := &list[i]
 		if a.Revoked || a.Spec.Handler != "" {
 			continue
 		}
-		owner, err := r.ownerOf(ctx, a)
+		owner, err := r.ownerOf(ctx, a, created)
 		if err == nil {
 			a.Account, err = r.allot(ctx, owner)
 		}
@@ -30,8 +31,8 @@ func (r *Registry) Fill(ctx context.Context, list []entropy.Assignment) []entrop
 }
 
 // ownerOf returns a job's account without its UID. The jobs of a tenant that no user owns share one account, which
-// therefore outlasts tokens and schedules.
-func (r *Registry) ownerOf(ctx context.Context, a *entropy.Assignment) (jobs.Account, error) {
+// therefore outlasts tokens and schedules. The map caches the creation times of jobs and arrays.
+func (r *Registry) ownerOf(ctx context.Context, a *entropy.Assignment, created map[entropy.JobID]time.Time) (jobs.Account, error) {
 	owner := jobs.Account{Cluster: r.Journal.ClusterID(), Tenant: rights.Tenant(&a.Spec)}
 	name, person := rights.User(a.Submitter)
 	if !person {
@@ -46,11 +47,14 @@ func (r *Registry) ownerOf(ctx context.Context, a *entropy.Assignment) (jobs.Acc
 		if a.Spec.Array != nil { // members can be created long after their array
 			id = a.Spec.Array.Of
 		}
-		j, err := r.FindJob(ctx, id)
-		if err != nil {
-			return owner, err
+		if created[id].IsZero() {
+			j, err := r.FindJob(ctx, id)
+			if err != nil {
+				return owner, err
+			}
+			created[id] = j.CreatedAt
 		}
-		for len(added) > 1 && added[1].UnixMilli() <= j.CreatedAt.UnixMilli() {
+		for len(added) > 1 && added[1].UnixMilli() <= created[id].UnixMilli() {
 			added = added[1:]
 		}
 	}

@@ -3,9 +3,11 @@ package planner
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // This file keeps a job away from workers that could run it but should not: those that it has failed on, those on which
@@ -36,6 +38,19 @@ func workOf(s *entropy.JobSpec) string {
 		return string(s.Array.Of)
 	}
 	return s.Name
+}
+
+// avoidedBy returns the workers that a job has failed on or that have refused its account, sorted. A worker that refuses
+// jobs stays idle, and would otherwise be the first choice every time.
+func avoidedBy(j *entropy.Job) []entropy.WorkerID {
+	workers := j.FailedOn()
+	for i := range j.Attempts {
+		if t := &j.Attempts[i]; t.End == entropy.EndReleased && len(t.Members) == 0 && strings.HasPrefix(t.Message, uidrange.Refusal) {
+			workers = append(workers, t.WorkerID)
+		}
+	}
+	slices.Sort(workers)
+	return slices.Compact(workers)
 }
 
 // withheld returns why worker n should not get the queued job e now, as a code such as OtherWorker. It returns "" if

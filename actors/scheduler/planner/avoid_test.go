@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 )
 
 // yard is a test fixture for a planner. Its workers have one slot each, and its jobs run through the real state
@@ -282,4 +283,16 @@ func TestASlowWorkerDoesNotGetTheLastJobs(t *testing.T) {
 	slow(5, "sweep").gets("slow", true, "with five rounds to go")
 	slow(4, "sweep").gets("slow", false, "with four rounds to go")
 	slow(1, "a week of training").gets("slow", true, "while the fast worker is busy for long")
+}
+
+func TestAJobAvoidsAWorkerThatRefusedItsAccount(t *testing.T) {
+	for message, again := range map[string]bool{uidrange.Refusal + "UID 1 is taken": false, "its slot is still in use": true} {
+		y := newYard(t, "a", "b")
+		y.submit(1, entropy.JobSpec{})
+		j := y.jobs["j000"]
+		y.do(j, entropy.Assign{AssignmentID: "refused", WorkerID: "a", TTL: time.Minute})
+		y.do(y.jobs[j.ID], entropy.GiveBack{AssignmentID: "refused", WorkerID: "a", Cause: entropy.CauseTransient, Message: message})
+		y.gets("a", again, message)
+		y.gets("b", !again, message)
+	}
 }

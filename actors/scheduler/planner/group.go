@@ -85,7 +85,7 @@ func (n *groupName) compare(o *groupName) int {
 func nameOf(j *entropy.Job) groupName {
 	s := &j.Spec
 	retry := ""
-	if failedOn := j.FailedOn(); len(failedOn) > 0 {
+	if failedOn := avoidedBy(j); len(failedOn) > 0 {
 		retry = fmt.Sprintf("%q%s\x00%t", failedOn, workOf(s), needsSecondWorker(j))
 	}
 	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
@@ -125,7 +125,7 @@ func (p *Planner) group(j *entropy.Job) *group {
 	spec := j.Spec.Demand()
 	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()),
 		spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
-	g.spec.Queue, g.jobs.index, g.failedOn, g.patient = j.QueueName(), &p.queued, j.FailedOn(), needsSecondWorker(j)
+	g.spec.Queue, g.jobs.index, g.failedOn, g.patient = j.QueueName(), &p.queued, avoidedBy(j), needsSecondWorker(j)
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)
 		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu)

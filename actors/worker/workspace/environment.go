@@ -124,7 +124,7 @@ func (e Environment) Begin(ctx context.Context, p *Plan, uid, gid int) error {
 	if err := e.Remove(); err != nil {
 		return err
 	}
-	if err := errors.Join(makePassable(string(e)), os.MkdirAll(e.Source(), 0o755), os.Mkdir(e.Dir(), 0o755)); err != nil {
+	if err := errors.Join(os.Mkdir(string(e), 0o700), os.MkdirAll(e.Source(), 0o755), os.Mkdir(e.Dir(), 0o755)); err != nil {
 		return err
 	}
 	for _, l := range p.Layers() {
@@ -139,10 +139,12 @@ func (e Environment) Begin(ctx context.Context, p *Plan, uid, gid int) error {
 			return err
 		}
 	}
-	if uid == 0 {
-		return nil
+	if uid != 0 {
+		if err := giveAll(e.build(), uid, gid); err != nil {
+			return err
+		}
 	}
-	return giveAll(e.build(), uid, gid)
+	return makePassable(string(e)) // last, so that another job of the account cannot redirect the steps above
 }
 
 // Remove removes the environment.

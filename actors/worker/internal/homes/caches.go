@@ -22,6 +22,9 @@ const trashPrefix = ".entropy-trash-"
 // maxCaches limits the caches that one measurement lists.
 const maxCaches = 10_000
 
+// maxDirSize is the size in bytes of the largest directory that is read into memory. It holds about a million names.
+const maxDirSize = 64 << 20
+
 // otherCaches are the caches of common programs that do not use ~/.cache.
 var otherCaches = []string{".apptainer/cache", ".singularity/cache", ".npm/_cacache", ".nv/ComputeCache", ".triton/cache"}
 
@@ -54,10 +57,10 @@ func measure(ctx context.Context, home string) (total int64, caches []cache, err
 		}
 		size := st.Blocks * 512
 		switch {
-		case e.IsDir() && st.Dev != top.Dev:
+		case e.IsDir() && (st.Dev != top.Dev || st.Size > maxDirSize):
 			in.keep = true
 			return filepath.SkipDir
-		case !e.IsDir(): // the access times of directories would show this walk
+		case e.Type().IsRegular(): // the access times of directories would show this walk
 			size /= max(1, int64(st.Nlink))
 			read, _ := st.Atim.Unix()
 			written, _ := st.Mtim.Unix()

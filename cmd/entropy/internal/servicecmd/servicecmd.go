@@ -11,7 +11,7 @@ import (
 )
 
 const serviceLong = `Set up this machine with systemd services that start at boot. With sudo they are system
-services, and each job gets its own account. Without it they are your user services, and
+services, and each user gets a Unix account. Without it they are your user services, and
 jobs run as you. See docs/start/install.md.`
 
 const installLong = `Set up the first machine of a cluster. The command installs and starts a control plane and
