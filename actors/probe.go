@@ -44,6 +44,10 @@ func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (
 		return report, err
 	}
 	question := &entropy.DirectoryProbe{Dir: p.Dir, Submitter: r.Owner()}
+	if slices.ContainsFunc(workers, s.needsAccounts) {
+		job := entropy.Assignment{Submitter: r.Owner(), Spec: entropy.JobSpec{Tenant: entropy.PrincipalFrom(ctx).Within()}}
+		question.Account = s.accounts.Fill(ctx, []entropy.Assignment{job})[0].Account
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	answers := make(chan *entropy.DirectoryAccess, len(workers))

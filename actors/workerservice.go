@@ -126,8 +126,7 @@ func (s *System) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.Cla
 	if err != nil {
 		return entropy.ClaimReply{}, err
 	}
-	info, _ := s.registry.Info(w)
-	needsAccounts := info.Labels[uidrange.Label] != ""
+	needsAccounts := s.needsAccounts(w)
 	if needsAccounts && !s.accounts.Reported(w) && entropy.Generation(s.cfg.Journal.Position().Epoch) > 0 {
 		return entropy.ClaimReply{}, entropy.Errorf(entropy.CodeStale, "a restore or promotion may have lost accounts that %s has", w).WithHint("register again")
 	}
@@ -137,6 +136,12 @@ func (s *System) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.Cla
 		reply.Assignments, reply.Ahead = s.accounts.Fill(ctx, reply.Assignments), s.accounts.Fill(ctx, reply.Ahead)
 	}
 	return reply, err
+}
+
+// needsAccounts reports whether a worker runs jobs under users' lasting accounts.
+func (s *System) needsAccounts(w entropy.WorkerID) bool {
+	info, _ := s.registry.Info(w)
+	return info.Labels[uidrange.Label] != ""
 }
 
 // Heartbeat implements entropy.WorkerService.

@@ -32,6 +32,7 @@ func TestUnitsRunALab(t *testing.T) {
 	first.run("entropy whoami; entropy token ls; entropy jobs", "lab, admin", "1 of 1", `(?s)(worker-check.*){3}`)
 
 	first.run(`entropy run --worker lab-2 -- sh -ec 'mkdir d; chmod g+s d; ls -ld d; hostname; test $(id -u) != 0'`, "drwx..[sS]", "lab-2")
+	first.run("for w in lab-1 lab-2; do entropy run --worker $w -- printenv HOME; done", `(?s)(/var/lib/entropy-homes/e-lab-.*){2}`)
 	first.fails("entropy run --run-timeout 1s -- sleep 600", "exceeded its run timeout")
 	first.run(`mkdir p; cd p; echo shipped >in; entropy submit --name p --wait --worker lab-2 --project . --artifact out -- cp in out
 		entropy artifacts ls p; entropy submit --wait --array 1-4 -- true`, `\bout\b`)
@@ -91,6 +92,7 @@ func TestUnitsUpgradeUnderAJob(t *testing.T) {
 	m.run("echo 'OPTIONS=--listen 0.0.0.0:7600' | sudo tee /etc/entropy/control.env; sudo systemctl restart entropy-control")
 	m.run("sudo entropy run --require room=b12 -- true")
 	m.run("sudo entropy service install", tested)
+	m.run("entropy run -- printenv USER", `job\d+`) // an upgrade keeps the mode
 	m.run("touch /var/tmp/end; entropy wait long; entropy -o json job long | grep '\"attempt\"'; entropy logs long", `"attempt": ?1\b`, "begun\nended$")
 
 	m.run(`echo 'OPTIONS=--no-such-flag' | sudo tee /etc/entropy/worker.env`)

@@ -230,7 +230,7 @@ func (n *Node) preflight(a *entropy.Assignment, fit bool) error {
 	if ex == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker does not run jobs of this kind")
 	}
-	if err := n.accounts.admit(a); err != nil {
+	if err := n.accounts.admit(a, n.conf.Name); err != nil {
 		return err
 	}
 	if err := n.placeBatch(a); err != nil {

@@ -112,7 +112,7 @@ func (a *accounts) of(job *entropy.Assignment) runas.Account {
 			return p.With(a.groups)
 		}
 	case RunAsUserAccount:
-		// A directory probe has no account. The range keeps out root and local users even before admit has run.
+		// The range keeps out root and local users even before admit has run.
 		if a.homes != nil && job.Account != nil && a.uids.Contains(job.Account.UID) {
 			return a.homes.Account(*job.Account).With(a.groups)
 		}

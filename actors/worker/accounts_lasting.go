@@ -46,16 +46,16 @@ func (n *Node) openHomes(previous string) (err error) {
 
 // admit returns an error if a command needs a lasting account that it cannot have here. The error is transient, so the
 // job waits for another worker or for the administrator.
-func (a *accounts) admit(job *entropy.Assignment) error {
+func (a *accounts) admit(job *entropy.Assignment, worker entropy.WorkerID) error {
 	if a.homes == nil || job.Spec.Handler != "" {
 		return nil
 	}
 	if job.Account == nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "%sthe control plane allotted none: %s", uidrange.Refusal,
+		return entropy.Errorf(entropy.CodeUnavailable, "%s%sthe control plane allotted none: %s", worker, uidrange.Refusal,
 			cmp.Or(job.AccountError, "upgrade it to 0.5.0 or later, or "+useJobAccounts))
 	}
 	if err := a.homes.Admit(*job.Account); err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "%s%v", uidrange.Refusal, err)
+		return entropy.Errorf(entropy.CodeUnavailable, "%s%s%v", worker, uidrange.Refusal, err)
 	}
 	return nil
 }

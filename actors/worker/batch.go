@@ -156,7 +156,7 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entro
 func (n *Node) answerProbe(conn io.WriteCloser, p *entropy.DirectoryProbe) {
 	defer conn.Close()
 	problem := ""
-	if err := n.checkDirectory(&p.Dir, "", &entropy.Assignment{Submitter: p.Submitter}); err != nil {
+	if err := n.checkDirectory(&p.Dir, "", &entropy.Assignment{Submitter: p.Submitter, Account: p.Account}); err != nil {
 		problem = err.Error()
 	}
 	_ = json.NewEncoder(conn).Encode(problem) // the control plane may have given up

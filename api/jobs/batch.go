@@ -138,6 +138,8 @@ type DirectoryProbe struct {
 	Exclude []core.WorkerID `json:"exclude,omitempty"`
 	// Submitter is set by the control plane; see [Assignment].
 	Submitter string `json:"submitter,omitempty"`
+	// Account is set by the control plane; see [Assignment].
+	Account *Account `json:"account,omitempty"`
 }
 
 // DirectoryReport is the answer to a [DirectoryProbe].

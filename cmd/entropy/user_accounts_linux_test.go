@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,14 @@ import (
 
 const lasting = "--run-as user-account --slots 3 --resource cpu=3 "
 
+// bedWithHomes returns a bed that every account can enter, so that its workers keep the users' homes inside it.
+func bedWithHomes(t *testing.T) *testbed.Bed {
+	t.Helper()
+	bed := testbed.New(t)
+	bed.Sh("chmod go+x %s", os.TempDir()) // the private directory of leftovers.Run
+	return bed
+}
+
 // runAs runs a script as a user's job, and returns its output.
 func runAs(bed *testbed.Bed, user, flags, script string) string {
 	bed.TB.Helper()
@@ -27,7 +36,7 @@ func TestUserAccountsLast(t *testing.T) {
 	testenv.Root(t, "run jobs as other accounts")
 	t.Parallel()
 	const uids, who = "--uid-range 40000-40003", "echo $(id -u) $(id -g) $USER $HOME"
-	bed := testbed.New(t)
+	bed := bedWithHomes(t)
 	control := bed.Control("")
 	w1, w2 := bed.Worker("w1", lasting+uids+" --home-size 1Mi"), bed.Worker("w2", lasting+uids)
 	bed.Sh("umask 077; entropy policy set %s && entropy user add alice >alice.token && entropy user add bob >bob.token", uids)
@@ -40,7 +49,7 @@ func TestUserAccountsLast(t *testing.T) {
 	}
 	w2.Stop(syscall.SIGTERM)
 	bed.Sh(`entropy submit --token-file alice.token --wait --no-retry --array 1-40 -- sh -c 'test -O ~/notes -a -O . -a -O $TMPDIR'`)
-	bed.Sh("mkdir -m 700 own && chown %.5s own && cd own && ENTROPY_TOKEN_FILE=../alice.token entropy sbatch --shared --wait --wrap 'echo $XDG_CACHE_HOME >cache'", alice)
+	bed.Sh("mkdir -m 700 own && chown %.5s own && cd own && ENTROPY_TOKEN_FILE=../alice.token entropy sbatch --wait --wrap 'echo $XDG_CACHE_HOME >cache'", alice)
 	bed.Sh("grep -x %s/.cache own/cache", home)
 	runAs(bed, "bob", "", "test ! -r "+home+"/notes; touch ~/own")
 	bed.Sh("entropy user rm bob && entropy user add bob >bob.token")
@@ -70,7 +79,7 @@ func TestUserAccountsLast(t *testing.T) {
 func TestUserAccountIsRefused(t *testing.T) {
 	testenv.Root(t, "run jobs as other accounts")
 	t.Parallel()
-	bed := testbed.New(t)
+	bed := bedWithHomes(t)
 	bed.Control("")
 	w := bed.Worker("w1", lasting+"--uid-range 40000-49999")
 	bed.Worker("w2", "--run-as job --slots 2 --resource cpu=2")
@@ -85,7 +94,7 @@ func TestJobsOfOneAccountStayApart(t *testing.T) {
 	testenv.Root(t, "run jobs as other accounts")
 	testenv.Program(t, "python3")
 	t.Parallel()
-	bed := testbed.New(t)
+	bed := bedWithHomes(t)
 	bed.Control("")
 	bed.Sh("entropy policy set --uid-range 40000-49999")
 	bed.Worker("w1", lasting+"--uid-range 40000-49999")
@@ -94,7 +103,7 @@ s = socket.create_server(("127.0.0.1", 0)); print(s.getsockname()[1])
 while True: s.accept()[0].sendall(b"served\n")'`)
 	port := strings.TrimSpace(bed.Until("entropy logs web 2>&1 | grep -x '[0-9][0-9]*'"))
 	runAs(bed, "control/admin", "", "setsid sleep 9999 & echo $! >~/pid")
-	bed.Until(`pid=$(cat $(find . -name pid) </dev/null) && test -n "$pid" && ! grep -qs 9999 /proc/$pid/cmdline`)
+	bed.Until(`pid=$(cat entropy-homes/*/pid) && ! grep -qs 9999 /proc/$pid/cmdline`)
 
 	for job, want := range map[string]string{"web": "served\n", "idle": ""} {
 		_, local, _ := net.SplitHostPort(testenv.FreeAddress(t))
@@ -115,7 +124,7 @@ func TestUserAccountsWithAnOlderRelease(t *testing.T) {
 	testenv.Root(t, "run jobs as other accounts")
 	t.Parallel()
 	const uids = "--uid-range 40000-49999"
-	bed := testbed.New(t)
+	bed := bedWithHomes(t)
 	bed.Install("entropy", program.Previous(t, "22915cdb"))
 	control, old := bed.Control(""), bed.Worker("w1", "--run-as job")
 	bed.Sh("entropy submit --id long -- sh -c 'echo begun; exec sleep 9999'")

@@ -10,10 +10,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
 
-// Fill returns a copy of the assignments in which each command has its Account, or else its AccountError.
+// Fill returns a copy of the assignments in which each command has its Account, or else its AccountError. An
+// assignment without a job ID stands for a job that is about to be submitted.
 func (r *Registry) Fill(ctx context.Context, list []entropy.Assignment) []entropy.Assignment {
 	list = slices.Clone(list)
-	created := map[entropy.JobID]time.Time{}
+	created := map[entropy.JobID]time.Time{"": r.Now()}
 	for i := range list {
 		a := &list[i]
 		if a.Revoked || a.Spec.Handler != "" {

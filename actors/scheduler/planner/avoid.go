@@ -45,8 +45,9 @@ func workOf(s *entropy.JobSpec) string {
 func avoidedBy(j *entropy.Job) []entropy.WorkerID {
 	workers := j.FailedOn()
 	for i := range j.Attempts {
-		if t := &j.Attempts[i]; t.End == entropy.EndReleased && len(t.Members) == 0 && strings.HasPrefix(t.Message, uidrange.Refusal) {
-			workers = append(workers, t.WorkerID)
+		t := &j.Attempts[i] // only the message tells which member of a multi-node job was refused
+		if name, _, refused := strings.Cut(t.Message, uidrange.Refusal); refused && t.End == entropy.EndReleased {
+			workers = append(workers, entropy.WorkerID(name))
 		}
 	}
 	slices.Sort(workers)

@@ -286,7 +286,7 @@ func TestASlowWorkerDoesNotGetTheLastJobs(t *testing.T) {
 }
 
 func TestAJobAvoidsAWorkerThatRefusedItsAccount(t *testing.T) {
-	for message, again := range map[string]bool{uidrange.Refusal + "UID 1 is taken": false, "its slot is still in use": true} {
+	for message, again := range map[string]bool{"a" + uidrange.Refusal + "UID 1 is taken": false, "its slot is still in use": true} {
 		y := newYard(t, "a", "b")
 		y.submit(1, entropy.JobSpec{})
 		j := y.jobs["j000"]

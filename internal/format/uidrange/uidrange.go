@@ -16,8 +16,8 @@ const Default = "2010000000-2139999999"
 // Label is the label of workers that run jobs under users' accounts. Its value is the worker's range.
 const Label = "entropy.uids"
 
-// Refusal begins the message with which a worker refuses a job because of its account.
-const Refusal = "cannot use the job's account: "
+// Refusal follows a worker's name in the message with which it refuses a job because of its account.
+const Refusal = " cannot use the job's account: "
 
 // Range is a range of UIDs that includes both ends.
 type Range struct{ First, Last int }
