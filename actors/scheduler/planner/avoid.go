@@ -207,7 +207,7 @@ func (x *explainer) withheld(n *node) bool {
 				"or %.0f minutes if all others are disconnected", w.ID, LongestWait.Hours(), restartWait.Minutes())
 			break
 		}
-		x.add(code, "", "it failed on worker %s and waits a limited time for another worker", w.ID)
+		x.add(code, "", "it failed or was refused on worker %s and waits a limited time for another worker", w.ID)
 	}
 	return true
 }

@@ -27,7 +27,7 @@ type group struct {
 	roles    []*role        // requirements of a multi-node job's members, by rank
 	gpus     entropy.Amount // the most GPUs that one job may need; for a multi-node job, at its minimum size
 	excluded []entropy.WorkerID
-	failedOn []entropy.WorkerID // workers that its jobs have failed on, and therefore avoid
+	failedOn []entropy.WorkerID // workers that its jobs avoid; see avoidedBy
 	patient  bool               // its jobs are on their last attempt and wait longer for a different worker
 	work     string             // name or array ID of the most recently added job; see workOf
 	jobs     jobHeap

@@ -46,7 +46,7 @@ func (r *run) mountLayers() error {
 	if p.MountWorkdir, p.MountInputs = false, false; as.UID == 0 {
 		return nil
 	}
-	return r.dir.Give(as.UID, as.GID, true)
+	return r.dir.Chown(as.UID, as.GID, true)
 }
 
 // unmountLayers copies the run's artifacts out of its overlays, and unmounts them.

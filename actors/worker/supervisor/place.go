@@ -26,7 +26,7 @@ import (
 func (r *run) makePlace(x *spool.Exit) (err error) {
 	steps := []func() error{
 		r.holdHome, r.makeWorkspace, r.makeTemp, r.makeCheckpointDir, r.writeHosts, r.readPlan,
-		r.assignAccount, r.admitToEnvironment, r.mountLayers, r.makePass,
+		r.assignAccount, r.admitToEnvironment, r.fillWorkspace, r.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.retryOnShortage(steps[i])
@@ -75,10 +75,22 @@ func (r *run) assignAccount() error {
 	if err := r.giveDirectories(); err != nil || p == nil {
 		return err
 	}
+	if err := r.shareWorkspace(); err != nil {
+		return err
+	}
 	r.e.users.Return(p.user)
 	p.array, p.user, p.found = r.array(), r.lent(), foundProgram{}
 	r.e.spares.mark(p)
 	return nil
+}
+
+// fillWorkspace adds the job's project and inputs, and only then admits its account. A reusable workspace has neither,
+// and assignAccount has shared it.
+func (r *run) fillWorkspace() error {
+	if err := r.mountLayers(); err != nil || r.place != nil {
+		return err
+	}
+	return r.shareWorkspace()
 }
 
 // leftNoTrace reports whether another run may reuse this run's directories. Its logs must be complete.

@@ -74,10 +74,18 @@ func (r *run) giveDirectories() error {
 		r.borrow(user)
 	}
 	spec := &r.item.Assignment.Spec
-	if err := r.dir.Give(as.UID, as.GID, spec.HasInputs() || spec.Project != nil || spec.Checkpoint != nil); err != nil {
+	if err := r.dir.Chown(as.UID, as.GID, spec.HasInputs() || spec.Project != nil || spec.Checkpoint != nil); err != nil {
 		return err
 	}
 	return r.e.root.GiveTemp(r.e.root.Temp(r.item.Assignment.AssignmentID), as.UID, as.GID)
+}
+
+// shareWorkspace lets the run's account enter its workspace.
+func (r *run) shareWorkspace() error {
+	if r.item.As.UID == 0 {
+		return nil
+	}
+	return r.dir.Share(r.item.As.GID)
 }
 
 // holdHome prepares the home of a lasting account, and protects its caches until the run ends.

@@ -14,6 +14,14 @@ import (
 // worker's own files, such as logs and checkpoint state, stay inaccessible to the user. Pass true for `filled` if the
 // directories already contain files. None of the job's processes may be running yet.
 func (d Dir) Give(uid, gid int, filled bool) error {
+	if err := d.Chown(uid, gid, filled); err != nil {
+		return err
+	}
+	return d.Share(gid)
+}
+
+// Chown is the first step of [Dir.Give]. The user cannot reach the directories until [Dir.Share].
+func (d Dir) Chown(uid, gid int, filled bool) error {
 	for _, dir := range []string{d.Scratch(), d.Artifacts()} {
 		if err := unix.Lchown(dir, uid, gid); err != nil {
 			return fmt.Errorf("give %s to user %d: %w", dir, uid, err)
@@ -26,8 +34,14 @@ func (d Dir) Give(uid, gid int, filled bool) error {
 			}
 		}
 	}
+	return nil
+}
+
+// Share lets a group enter the workspace. From then on, another job of the same account can replace files in it with
+// symlinks, so the worker must have finished filling it.
+func (d Dir) Share(gid int) error {
 	if err := unix.Lchown(d.path, os.Geteuid(), gid); err != nil {
-		return fmt.Errorf("open %s to user %d: %w", d.path, uid, err)
+		return fmt.Errorf("open %s to group %d: %w", d.path, gid, err)
 	}
 	return unix.Chmod(d.path, 0o710)
 }
