@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -98,7 +99,7 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 		}
 	}
 	if spec.Setup != nil {
-		if plan.Setup, err = n.planSetup(a, &plan); err != nil {
+		if plan.Setup, err = n.planSetup(ctx, a, &plan); err != nil {
 			return err
 		}
 	}
@@ -150,7 +151,7 @@ func (n *Node) jobResults(ctx context.Context, a *entropy.Assignment) (entropy.J
 // fetchInputLayer returns one layer with a job's input files, input trees and any results of other jobs that it uses as inputs.
 func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
 	var m tree.Manifest
-	m.AddInputs(a.Spec.Inputs)
+	inputs := a.Spec.Inputs
 	if a.Spec.TakesResults() {
 		results, err := n.jobResults(ctx, a)
 		if shipped.Is(&a.Spec) {
@@ -159,7 +160,10 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (work
 		if err != nil {
 			return "", nil, err
 		}
-		m.AddInputs(results.Inputs)
+		inputs = slices.Concat(inputs, results.Inputs)
+	}
+	if err := m.AddInputs(inputs); err != nil {
+		return "", nil, err
 	}
 	key := m.Encode() // identifies the layer without downloading the trees' manifests
 	for _, t := range a.Spec.InputTrees {
@@ -175,7 +179,9 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (work
 			if err != nil {
 				return nil, err
 			}
-			m.AddTree(t.Path, dir)
+			if err := m.AddTree(t.Path, dir); err != nil {
+				return nil, err
+			}
 		}
 		return m.Encode(), nil
 	}, n.openBlob)
@@ -207,6 +213,7 @@ func (n *Node) openCache() (err error) {
 			n.log.Warn("cannot remove an unfinished environment", slog.Any("error", err))
 		}
 	}
+	n.planning = make(chan struct{}, planners)
 	n.cache, err = cache.OpenConfig(conf)
 	return err
 }

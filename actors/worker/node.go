@@ -31,6 +31,7 @@ type Node struct {
 	exec       *remote   // nil unless Config.Exec
 	handlers   *handlers // nil without handlers
 	cache      *cache.Cache
+	planning   chan struct{} // semaphore for planSetup
 	slots      *slots
 	out        *outbox
 	logs       *shipments

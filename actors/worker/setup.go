@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -21,6 +22,7 @@ const maxSetupPaths = 4 * entropy.MaxSetupFiles
 
 // setupFiles collects the paths that a setup depends on.
 type setupFiles struct {
+	budget    recipe.Budget
 	manifests []*tree.Manifest
 	paths     []string
 
@@ -62,11 +64,11 @@ const maxLinks = 40
 func (f *setupFiles) Resolve(name string) string {
 	for range maxLinks {
 		at := name
-		for f.byPath[at].Entry == nil && at != path.Dir(at) {
-			at = path.Dir(at)
+		for f.byPath[at].Entry == nil && strings.Contains(at, "/") && f.budget.Spend(1+len(at)/64) {
+			at = at[:strings.LastIndexByte(at, '/')]
 		}
 		e := f.byPath[at]
-		if e.Entry == nil || e.Kind != tree.Link || path.IsAbs(e.Target) {
+		if e.Entry == nil || e.Kind != tree.Link || path.IsAbs(e.Target) || !f.budget.Spend(len(name)+len(e.Target)) {
 			break
 		}
 		name = path.Join(path.Dir(at), e.Target, name[len(at):])
@@ -87,12 +89,22 @@ func (f *setupFiles) Read(name string) ([]byte, bool) {
 // List implements [recipe.Project].
 func (f *setupFiles) List() []string { return f.project }
 
+// planners limits how many setups are planned at once, because each may use the memory of a whole [recipe.Budget].
+const planners = 4
+
 // planSetup finds the files that a job's setup depends on, and derives the key of its cached environment from them.
-func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspace.SetupPlan, error) {
+func (n *Node) planSetup(ctx context.Context, a *entropy.Assignment, plan *workspace.Plan) (*workspace.SetupPlan, error) {
+	select {
+	case n.planning <- struct{}{}:
+		defer func() { <-n.planning }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	files, err := newSetupFiles(plan)
 	if err != nil {
 		return nil, err
 	}
+	files.budget.File = a.Spec.Setup.Command
 	r, err := recipe.For(a.Spec.Setup, files)
 	if err == nil && n.allow != nil {
 		err = n.allowScript(a, r.Script)
@@ -102,27 +114,12 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 	}
 	build := recipe.Build{Script: r.Script}
 	if n.exec.packages() {
-		build = r.Build(files)
-	}
-	for _, p := range r.Required {
-		if !files.add(p, slices.Contains(r.Requirements, p)) {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the setup needs %s, which is neither in the project nor an input", p)
+		if build, err = r.Build(files); err != nil {
+			return nil, err
 		}
 	}
-	for _, p := range slices.Concat(r.Optional, build.Paths) {
-		files.add(p, slices.Contains(r.Requirements, p))
-	}
-	for _, pattern := range r.Patterns {
-		files.addMatches(pattern)
-	}
-	for _, name := range build.Inputs {
-		if e := files.byPath[name]; e.Entry != nil && e.Kind != tree.Dir && e.layer != plan.Project {
-			files.add(name, false) // the build must see the input that replaces the project's file
-		}
-	}
-	if len(files.paths) > maxSetupPaths {
-		return nil, entropy.Errorf(entropy.CodeInvalid,
-			"the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
+	if err := files.addAll(&r, &build, plan.Project); err != nil {
+		return nil, err
 	}
 	as := n.accounts.of(a)
 	key := fmt.Appendf(nil, "%q %d %t\n", build.Script, as.UID, as.Own)
@@ -141,15 +138,43 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 			key = fmt.Appendf(key, "variable %q %q\n", name, a.Spec.Env[name])
 		}
 	}
+	if err := files.budget.Err(); err != nil {
+		return nil, err
+	}
 	key = append(key, strings.Join(build.Layout, "\n")...)
 	env := n.exec.root.Environment(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), key)
 	return &workspace.SetupPlan{Environment: env, Script: build.Script, Paths: files.paths, Packages: build.Packages}, nil
 }
 
+// addAll adds the paths that a recipe and its build depend on.
+func (f *setupFiles) addAll(r *recipe.Recipe, build *recipe.Build, project workspace.Layer) error {
+	for _, p := range r.Required {
+		if !f.add(p, slices.Contains(r.Requirements, p)) {
+			return entropy.Errorf(entropy.CodeInvalid, "the setup needs %s, which is neither in the project nor an input", p)
+		}
+	}
+	for _, p := range slices.Concat(r.Optional, build.Paths) {
+		f.add(p, slices.Contains(r.Requirements, p))
+	}
+	for _, pattern := range r.Patterns {
+		f.addMatches(pattern)
+	}
+	for _, name := range build.Inputs {
+		if e := f.byPath[name]; e.Entry != nil && e.Kind != tree.Dir && e.layer != project {
+			f.add(name, false) // the build must see the input that replaces the project's file
+		}
+	}
+	if len(f.paths) > maxSetupPaths {
+		return entropy.Errorf(entropy.CodeInvalid,
+			"the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
+	}
+	return nil
+}
+
 // add adds a path, the targets of any symlinks along or below it, and the files that a requirements file includes.
 // It reports whether the path exists in the job's files.
 func (f *setupFiles) add(name string, requirements bool) bool {
-	if slices.Contains(f.paths, name) || len(f.paths) > maxSetupPaths {
+	if len(f.paths) > maxSetupPaths || !f.budget.Spend(len(f.paths)/8) || slices.Contains(f.paths, name) || !f.search() {
 		return true
 	}
 	for _, m := range f.manifests {
@@ -165,7 +190,7 @@ func (f *setupFiles) add(name string, requirements bool) bool {
 			f.addTargets(name)
 		case e.Kind == tree.File && requirements:
 			content, _ := f.Read(name) // the build reports an unreadable file
-			for _, included := range recipe.Included(name, content) {
+			for _, included := range f.budget.Included(name, content) {
 				f.add(included, true)
 			}
 		}
@@ -174,11 +199,17 @@ func (f *setupFiles) add(name string, requirements bool) bool {
 	return false
 }
 
+// search charges for one pass over the manifests, and reports whether the budget allows it.
+func (f *setupFiles) search() bool { return f.budget.Spend(len(f.byPath) / 2) }
+
 // addMatches adds the paths that a wildcard matches.
 func (f *setupFiles) addMatches(pattern string) {
+	if !f.search() {
+		return
+	}
 	for _, m := range f.manifests {
 		for _, e := range m.Entries {
-			if ok, _ := path.Match(pattern, e.Path); ok { // a shell also treats a malformed pattern as literal text
+			if f.budget.Match(pattern, e.Path) { // a shell also treats a malformed pattern as literal text
 				f.add(e.Path, path.Ext(e.Path) == ".txt")
 			}
 		}
@@ -201,7 +232,7 @@ func (f *setupFiles) addLinked(dir string) {
 func (f *setupFiles) addTargets(dir string) {
 	for _, m := range f.manifests {
 		for _, e := range m.Entries {
-			if e.Kind != tree.Link || !below(e.Path, dir) || path.IsAbs(e.Target) {
+			if e.Kind != tree.Link || !below(e.Path, dir) || path.IsAbs(e.Target) || !f.budget.Spend(len(e.Path)+len(e.Target)) {
 				continue
 			}
 			if target := path.Join(path.Dir(e.Path), e.Target); !below(target, dir) {

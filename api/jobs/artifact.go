@@ -241,20 +241,35 @@ func expandBraces(glob string, list []string) ([]string, error) {
 // findBraces returns the offsets of the first pair of braces that contains alternatives or a sequence, and of the
 // commas between the alternatives. If there is no such pair, open is -1.
 func findBraces(s string) (open, end int, commas []int) {
-	for open = 0; open < len(s); open++ {
-		switch s[open] {
-		case '\\':
-			open++
-			continue
-		case '{':
-		default:
-			continue
+	type brace struct {
+		at    int
+		comma bool
+	}
+	var unclosed []brace
+	open = -1
+	dots, escaped := -1, false // dots is the offset of the latest ".."
+	for i := range len(s) {
+		if strings.HasPrefix(s[i:], "..") {
+			dots = i
 		}
-		if end, commas = closingBrace(s, open); end > 0 && (len(commas) > 0 || strings.Contains(s[open:end], "..")) {
-			return open, end, commas
+		switch last := len(unclosed) - 1; {
+		case escaped || s[i] == '\\':
+			escaped = !escaped
+		case s[i] == '{':
+			unclosed = append(unclosed, brace{at: i})
+		case s[i] == ',' && last >= 0:
+			unclosed[last].comma = true
+		case s[i] == '}' && last >= 0:
+			if b := unclosed[last]; (b.comma || dots > b.at) && (open < 0 || b.at < open) {
+				open = b.at
+			}
+			unclosed = unclosed[:last]
 		}
 	}
-	return -1, 0, nil
+	if open >= 0 {
+		end, commas = closingBrace(s, open)
+	}
+	return open, end, commas
 }
 
 // closingBrace returns the offset of the brace that closes the one at open, or 0, and the offsets of the top-level commas

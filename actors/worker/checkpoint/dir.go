@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // Dir is the set of checkpoint directories in an assignment's workspace:
@@ -156,20 +157,5 @@ func (d Dir) writeStatus(line string) error {
 
 // remove removes a path in the workspace, if it exists.
 func (d Dir) remove(name string) error {
-	return d.within(func(work *os.Root) error { return removeAll(work, name) })
-}
-
-// removeAll removes a tree, including directories whose permissions the job has removed.
-func removeAll(work *os.Root, name string) error {
-	err := work.RemoveAll(name)
-	if errors.Is(err, fs.ErrPermission) {
-		_ = fs.WalkDir(work.FS(), name, func(p string, e fs.DirEntry, err error) error {
-			if e != nil && e.IsDir() {
-				_ = work.Chmod(p, 0o700)
-			}
-			return nil // RemoveAll reports any remaining permission error
-		})
-		err = work.RemoveAll(name)
-	}
-	return err
+	return d.within(func(work *os.Root) error { return jobfs.RemoveAll(work, name) })
 }

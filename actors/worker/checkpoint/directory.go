@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -31,8 +32,8 @@ func (d Dir) addDirectory(name string, limit int64) error {
 		if _, err := work.Lstat(parent + "/" + shipped.InCheckpoint); err == nil {
 			return nil
 		}
-		defer func() { _ = removeAll(work, copyDir) }() // the next call removes any leftovers
-		if err := cmp.Or(removeAll(work, copyDir), work.Mkdir(copyDir, 0o700)); err != nil {
+		defer func() { _ = jobfs.RemoveAll(work, copyDir) }() // the next call removes any leftovers
+		if err := cmp.Or(jobfs.RemoveAll(work, copyDir), work.Mkdir(copyDir, 0o700)); err != nil {
 			return err
 		}
 		if err := d.copyDirectory(work, running, limit); err != nil {
@@ -65,7 +66,7 @@ func (d Dir) copyDirectory(work *os.Root, running *jobcopy.Running, limit int64)
 	}
 	count := 0
 	for _, dir := range []string{entryDir, copyDir} {
-		if err := fs.WalkDir(work.FS(), dir, func(name string, _ fs.DirEntry, err error) error {
+		if err := jobfs.Walk(work, dir, func(name string, _ fs.DirEntry, err error) error {
 			info, statErr := work.Lstat(name)
 			if err := cmp.Or(err, statErr); err != nil {
 				return err

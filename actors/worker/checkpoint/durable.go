@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // A rename can reach the disk before the data does, so after a power cut an entry of ready/ may be truncated. The
@@ -35,7 +37,7 @@ func (d Dir) Salvage() bool {
 // partial checkpoint that looks complete.
 func (d Dir) discardTaken() error {
 	return d.within(func(work *os.Root) error {
-		if err := removeAll(work, trashDir); err != nil {
+		if err := jobfs.RemoveAll(work, trashDir); err != nil {
 			return err
 		}
 		if err := work.Rename(entryDir, trashDir); errors.Is(err, fs.ErrNotExist) {
@@ -46,7 +48,7 @@ func (d Dir) discardTaken() error {
 		if err := flush(work, "saving"); err != nil {
 			return err
 		}
-		return removeAll(work, trashDir)
+		return jobfs.RemoveAll(work, trashDir)
 	})
 }
 
@@ -72,7 +74,7 @@ func (d Dir) sync(tree, parent string) error {
 		case info.Mode().IsRegular():
 			err = flush(work, tree)
 		case info.IsDir():
-			err = fs.WalkDir(work.FS(), tree, func(name string, e fs.DirEntry, err error) error {
+			err = jobfs.Walk(work, tree, func(name string, e fs.DirEntry, err error) error {
 				if err == nil && (e.IsDir() || e.Type().IsRegular()) {
 					return flush(work, name)
 				}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -17,7 +18,7 @@ import (
 // readyEntries returns the entries of ready/, newest first. It sorts by ctime, which a rename updates.
 func (d Dir) readyEntries() (names []string, err error) {
 	err = d.within(func(work *os.Root) error {
-		list, err := fs.ReadDir(work.FS(), readyDir)
+		list, err := jobfs.ReadDir(work, readyDir)
 		if err != nil {
 			return err
 		}
@@ -70,7 +71,7 @@ func (d Dir) readyBefore(names []string, t time.Time) (old []string) {
 func (d Dir) drop(names []string) error {
 	return d.within(func(work *os.Root) (err error) {
 		for _, name := range names {
-			err = errors.Join(err, removeAll(work, readyDir+"/"+name))
+			err = errors.Join(err, jobfs.RemoveAll(work, readyDir+"/"+name))
 		}
 		return err
 	})
@@ -123,7 +124,7 @@ func (d Dir) settled(name string, now time.Time) bool {
 		if !fi.IsDir() {
 			return atRest(work, entry, fi)
 		}
-		return fs.WalkDir(work.FS(), entry, func(p string, e fs.DirEntry, err error) error {
+		return jobfs.Walk(work, entry, func(p string, e fs.DirEntry, err error) error {
 			if err != nil {
 				return nil // scan reports the error later and refuses the checkpoint
 			}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -105,7 +106,7 @@ func kindOf(m fs.FileMode) string {
 // list adds the files and directories to the manifest, without reading their content.
 func (s *scanned) list(name string, limit int64) error {
 	total := int64(0)
-	return fs.WalkDir(s.root.FS(), ".", func(p string, e fs.DirEntry, err error) error {
+	return jobfs.Walk(s.root, ".", func(p string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return unreadable(p, err)
 		}

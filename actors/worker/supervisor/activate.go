@@ -86,17 +86,24 @@ func (r *run) addVariables(variables map[string]string) {
 	}
 }
 
+// maxCondaVariables limits the total size of the files that condaVariables decodes, in bytes.
+const maxCondaVariables = 2 << 20
+
 // condaVariables returns the variables that a conda environment's packages define, overridden by those of the environment itself.
 func condaVariables(dir string) (map[string]string, error) {
 	state := struct {
 		Variables map[string]any `json:"env_vars"`
 	}{}
+	size := 0
 	for _, name := range filesIn(dir, "etc/conda/env_vars.d/*.json", "conda-meta/state") {
 		var into any = &state
 		if strings.HasSuffix(name, ".json") {
 			into = &state.Variables
 		}
 		text, err := readJobFile(name)
+		if size += len(text); size > maxCondaVariables {
+			err = fmt.Errorf("the environment's variable files exceed the limit of %d MiB", maxCondaVariables>>20)
+		}
 		if err == nil && len(text) > 0 {
 			err = json.Unmarshal(text, into)
 		}

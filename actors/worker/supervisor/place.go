@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // makePlace sets up a run's directories, account and mounts.
@@ -227,12 +228,12 @@ func isInput(name string, size int64, in *entropy.Input) bool {
 	if size != in.Size || size > maxCompared {
 		return size == in.Size
 	}
-	f, err := os.Open(name)
+	f, err := jobfs.Open(name)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	h := sha256.New()
-	_, err = io.Copy(h, f)
+	_, err = io.Copy(h, io.LimitReader(f, size+1))
 	return err == nil && hex.EncodeToString(h.Sum(nil)) == in.SHA256
 }

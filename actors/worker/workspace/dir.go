@@ -22,6 +22,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/pristine"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // workDir is the subdirectory of the state directory that holds the workspaces.
@@ -214,20 +215,16 @@ func (d Dir) Remove() error {
 
 // removeAll removes a tree, including directories whose permissions a job has removed.
 func removeAll(path string) error {
-	err := os.RemoveAll(path)
-	if errors.Is(err, fs.ErrPermission) {
-		openUp(path)
-		err = os.RemoveAll(path)
+	if err := os.Remove(path); err == nil || errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return err
-}
-
-// openUp restores the owner's permissions on all directories in a tree.
-func openUp(path string) {
-	_ = filepath.WalkDir(path, func(p string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() {
-			_ = os.Chmod(p, 0o700)
-		}
-		return nil // RemoveAll reports any remaining permission error
-	})
+	parent, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	if err := jobfs.RemoveAll(parent, filepath.Base(path)); err != nil {
+		return fmt.Errorf("remove %s: %w", path, err)
+	}
+	return nil
 }

@@ -71,7 +71,9 @@ type Found struct {
 // user-facing error that wraps [ErrMissing]. A [StorageFault] is an error too, but another attempt may succeed.
 // If ctx ends, it returns the context's cause.
 func Find(ctx context.Context, w Wanted) (Found, error) {
-	c := &collector{ctx: ctx, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[File]entropy.Artifact{}}
+	search, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	c := &collector{ctx: search, stop: stop, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[File]entropy.Artifact{}}
 	defer c.close()
 	c.inputs = make(map[string]*entropy.Input, len(w.Given))
 	for i := range w.Given {
@@ -98,6 +100,13 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 		return Found{}, c.shortage
 	}
 	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes(), Unmatched: c.unmatched}
+	if err := context.Cause(search); err != nil {
+		text := "the search for artifacts stopped: " + err.Error()
+		if !w.Failed {
+			return found, &missingError{text}
+		}
+		found.Notes = append(found.Notes, text)
+	}
 	if w.Failed && c.over > 0 {
 		found.Notes = append(found.Notes, fmt.Sprintf("%d files were not kept: the limit is %d", c.over, entropy.MaxJobArtifacts))
 	}
@@ -129,6 +138,7 @@ func (e *missingError) Unwrap() error { return ErrMissing }
 
 type collector struct {
 	ctx       context.Context
+	stop      context.CancelCauseFunc // ends the search at a limit
 	want      Wanted
 	workdir   *place // nil if it does not exist
 	artifacts *place
@@ -146,6 +156,8 @@ type collector struct {
 	visited  map[visit]bool            // directories already visited for the current pattern
 	path     []File                    // stack of the directories being walked, to detect cycles
 	followed int                       // number of directory symlinks followed
+
+	visitedSize, skippedSize int // see remember
 
 	wild   bool                      // the current pattern has wildcards
 	given  int                       // number of unchanged inputs that wildcards skipped

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // This file matches shell-style patterns, and follows symlinks as long as they stay within the run's directories. Three
@@ -38,7 +39,7 @@ func (c *collector) glob(g string) (missing []string) {
 	odd, given, wild, found := len(c.skipped), c.given, false, 0
 	for i := range patterns {
 		p := &patterns[i]
-		c.visited, c.hits = map[visit]bool{}, map[int]bool{}
+		c.visited, c.visitedSize, c.hits = map[visit]bool{}, 0, map[int]bool{}
 		n := 0
 		c.wild = !p.Exact()
 		for _, at := range []*place{c.workdir, c.artifacts} {
@@ -86,6 +87,7 @@ func (c *collector) match(at *place, rel, name string, rest []entropy.PatternEle
 		return 0
 	}
 	c.visited[here] = true
+	c.remember(&c.visitedSize, here.name)
 	if len(rest) == 0 {
 		return c.take(at, rel, name, fs.ModeDir, dir)
 	}
@@ -140,6 +142,7 @@ func (c *collector) deep(at *place, rel, name string, rest []entropy.PatternElem
 		case entry.IsDir():
 			if here := (visit{at, called, len(rest) + 1}); !c.visited[here] && c.ctx.Err() == nil {
 				c.visited[here] = true
+				c.remember(&c.visitedSize, here.name)
 				n += c.deep(at, below, called, rest, dir)
 			}
 		case files:
@@ -270,17 +273,12 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 
 // read returns a directory's entries, sorted by name.
 func (c *collector) read(at *place, rel, name string) []fs.DirEntry {
-	f, err := at.root.Open(rel)
-	if err != nil {
-		c.cannotRead(name, err)
-		return nil
-	}
-	defer f.Close()
-	list, err := f.ReadDir(-1)
-	if err != nil {
+	list, err := jobfs.ReadDir(at.root, rel)
+	if errors.Is(err, jobfs.ErrTooMany) {
+		c.stop(err)
+	} else if err != nil {
 		c.cannotRead(name, err)
 	}
-	slices.SortFunc(list, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
 	return list
 }
 
@@ -374,17 +372,32 @@ type skippedFile struct{ name, why string }
 func (o skippedFile) String() string { return fmt.Sprintf("%q (%s)", o.name, o.why) }
 
 // leaveOut records a skipped file.
-func (c *collector) leaveOut(name, why string) { c.skipped = append(c.skipped, skippedFile{name, why}) }
+func (c *collector) leaveOut(name, why string) {
+	if c.remember(&c.skippedSize, name); c.ctx.Err() == nil {
+		c.skipped = append(c.skipped, skippedFile{name, why})
+	}
+}
+
+// maxRemembered limits the memory for visited directories, and that for skipped files, in bytes.
+const maxRemembered = 128 << 20
+
+// remember adds the memory for a path to size, and stops the search at the limit.
+func (c *collector) remember(size *int, name string) {
+	if *size += 64 + len(name); *size > maxRemembered {
+		c.stop(fmt.Errorf("%w: at %.200q, their list exceeds the limit of %d MiB", jobfs.ErrTooMany, name, maxRemembered>>20))
+	}
+}
 
 // notes returns messages that list the skipped files, grouped by reason.
 func (c *collector) notes() []string {
-	names := map[string][]string{}
+	names, noted := map[string][]string{}, map[skippedFile]bool{}
 	var reasons []string
 	for _, o := range c.skipped {
 		if names[o.why] == nil {
 			reasons = append(reasons, o.why)
 		}
-		if !slices.Contains(names[o.why], o.name) {
+		if !noted[o] {
+			noted[o] = true
 			names[o.why] = append(names[o.why], o.name)
 		}
 	}

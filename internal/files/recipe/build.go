@@ -4,6 +4,7 @@ import (
 	"cmp"
 	_ "embed"
 	"encoding/json"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -51,25 +52,28 @@ type Project interface {
 	Resolve(name string) string
 }
 
-// Build extends the recipe with the steps and dependencies that the given project needs.
-func (r *Recipe) Build(files Project) Build {
+// Build extends the recipe with the steps and dependencies that the given project needs. Errors have CodeInvalid.
+func (r *Recipe) Build(files Project) (Build, error) {
 	f := r.find(files)
+	if err := f.files.Err(); err != nil {
+		return Build{}, err
+	}
 	b := Build{Paths: f.archives}
-	var steps, after, packages, copied, editable []string
+	var steps, after, packages, copied, editable, metadata []string
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(f.outside))) {
 		steps = append(steps, note("the dependency "+name+" is outside the project; ship a directory that contains both"))
 	}
 	for _, p := range f.packages {
-		if b.Paths = append(b.Paths, path.Join(p.dir, pyprojectFile)); p.virtual || len(f.below(files.Resolve(p.dir))) == 0 {
+		if b.Paths = append(b.Paths, path.Join(p.dir, pyprojectFile)); p.virtual || len(f.below(f.resolve(p.dir))) == 0 {
 			continue
 		}
-		dir := files.Resolve(p.dir)
+		dir := f.resolve(p.dir)
 		inputs, declarative, data := f.declaredInputs(dir)
 		copiesData := data && (slices.Contains(f.copies, p.dir) || p.member && f.copiesMembers)
 		if copiesData {
 			inputs = append(inputs, f.content(dir)...)
 		}
-		b.runsCode, b.metadata = b.runsCode || !declarative, b.metadata+f.metadata(dir)
+		b.runsCode, metadata = b.runsCode || !declarative, append(metadata, f.metadata(dir))
 		packages, b.Inputs, b.Layout = append(packages, p.dir), append(b.Inputs, inputs...), append(b.Layout, f.layout(dir)...)
 		steps = append(steps, f.versionSteps(p.dir)...)
 		// A regular install, which copies the code, is also safe if the setup lists the package's whole directory as a
@@ -92,23 +96,31 @@ func (r *Recipe) Build(files Project) Build {
 		after = r.withUVRun(f, after)
 	}
 	if r.kind == conda { // micromamba may ignore the variables
-		if v := parseConda(readText(files, r.file)).Variables; len(v) > 0 {
+		if v := f.files.parseConda(f.files.text(r.file)).Variables; len(v) > 0 {
 			after = append(after, writeStep("conda-meta/state", asJSON(map[string]any{"env_vars": v})))
 		}
 	}
 	b.Script = strings.Join(slices.Concat(steps, []string{r.Script}, after), " && ")
-	return b
+	b.metadata = strings.Join(metadata, "")
+	if len(b.Script) > maxDocument {
+		f.files.File = r.file
+		f.files.refuse(fmt.Errorf("its build script is larger than the limit of %d MiB", maxDocument>>20))
+	}
+	return b, f.files.Err()
 }
 
 func (r *Recipe) find(files Project) *finder {
-	f := &finder{files: files, project: files.List()}
+	f := &finder{files: &reader{files: files}, resolve: files.Resolve, project: files.List()}
+	for _, name := range f.project {
+		f.listSize += itemSteps + len(name)
+	}
 	switch dir := path.Dir(r.file); r.kind {
 	case requirements:
-		f.addRequirements(r.file, ".", requirementLines(readText(files, r.file)))
+		f.addRequirements(r.file, ".", requirementLines(f.files.text(r.file)))
 	case conda:
-		f.addRequirements(r.file, dir, parseConda(readText(files, r.file)).pip())
+		f.addRequirements(r.file, dir, slices.Values(f.files.parseConda(f.files.text(r.file)).pip()))
 	case uvProject:
-		f.addWorkspace(workspaceOf(files, dir))
+		f.addWorkspace(workspaceOf(f.files, dir))
 	case pipProject:
 		f.addPyproject(dir)
 	case command:
@@ -141,7 +153,7 @@ func (r *Recipe) withUVRun(f *finder, steps []string) []string {
 	const program = "etc/entropy/uv_run.py"
 	root, members := path.Dir(r.file), map[string]string{}
 	for _, p := range f.packages {
-		if project := readPyproject(f.files, p.dir); p.dir == root || p.member && len(project.Groups)+len(project.Tool.UV.Dev) == 0 {
+		if project := f.files.pyproject(p.dir); p.dir == root || p.member && len(project.Groups)+len(project.Tool.UV.Dev) == 0 {
 			members[p.dir] = project.Project.Name
 		}
 	}
@@ -156,9 +168,9 @@ var versionFromGit = lazyregexp.New(`setuptools[_-]scm|use_scm_version|hatch-vcs
 // versionSteps returns the steps that supply a version to a package that would otherwise get it from Git. They write a
 // PKG-INFO file, as in a source archive, because SETUPTOOLS_SCM_PRETEND_VERSION would also affect the dependencies.
 func (f *finder) versionSteps(dir string) []string {
-	text, info, p := f.metadata(dir), path.Join(dir, "PKG-INFO"), readPyproject(f.files, dir).Project
+	text, info, p := f.metadata(dir), path.Join(dir, "PKG-INFO"), f.files.pyproject(dir).Project
 	if !versionFromGit().MatchString(text) || strings.Contains(strings.ReplaceAll(text, "-", "_"), "fallback_version") ||
-		exists(f.files, info) || exists(f.files, path.Join(dir, ".git/HEAD")) || p.Name != "" && !slices.Contains(p.Dynamic, "version") {
+		f.files.exists(info) || f.files.exists(path.Join(dir, ".git/HEAD")) || p.Name != "" && !slices.Contains(p.Dynamic, "version") {
 		return nil
 	}
 	write := shell.Words("printf", `Metadata-Version: 2.1\nName: %s\nVersion: 0.0.0\n`, cmp.Or(p.Name, "unknown")) + " > " + shell.Words(info)

@@ -82,10 +82,10 @@ func TestWhatAPackageDependsOn(t *testing.T) {
 			p[toml] = ""
 		}
 		r, err := For(&entropy.Setup{Command: "requirements.txt"}, p)
-		b := r.Build(p)
+		b := mustBuild(t, &r, p)
 		got := all
 		if !slices.Equal(b.Inputs, p.List()) {
-			got = strings.Join(slices.DeleteFunc(b.Inputs, func(name string) bool { return !exists(p, name) }), " ")
+			got = strings.Join(slices.DeleteFunc(b.Inputs, func(name string) bool { return !(&reader{files: p}).exists(name) }), " ")
 		}
 		if err != nil || got != c.want || b.Packages != (c.want != "") || !b.Packages && b.Script != r.Script {
 			t.Errorf("%s with %q: got %s, %v; want %s", c.line, c.content, got, err, c.want)
@@ -114,7 +114,7 @@ func TestACopyBecomesEditableOnlyIfEquivalent(t *testing.T) {
 	} {
 		p := project{c.setup: c.recipe, "dep/" + c.file: c.content, "dep/m.py": "", "main.py": ""}
 		r, err := For(&entropy.Setup{Command: c.setup}, p)
-		b := r.Build(p)
+		b := mustBuild(t, &r, p)
 		rebuilds := strings.Join(slices.DeleteFunc(b.Inputs, func(name string) bool { return name != "dep/m.py" && name != "main.py" }), " ")
 		if editable := strings.Contains(b.Script, `"editable":["dep"]`); err != nil || rebuilds != c.rebuilds || editable != (rebuilds == "") {
 			t.Errorf("%+v: rebuilds after %q, editable is %t, error %v", c, rebuilds, editable, err)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/BurntSushi/toml"
-
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -30,22 +28,22 @@ type declaration struct {
 // package has data files, which an editable install may leave out.
 func (f *finder) declaredInputs(dir string) (inputs []string, declarative, data bool) {
 	d := &declaration{finder: f, dir: dir, names: append([]string{"PKG-INFO", ".git_archival.txt"}, metadataFiles...)}
-	asksGit := versionFromGit().MatchString(f.metadata(dir)) && (exists(f.files, ".git/HEAD") || d.text(".git/HEAD") != "")
+	asksGit := versionFromGit().MatchString(f.metadata(dir)) && (f.files.exists(".git/HEAD") || d.text(".git/HEAD") != "")
 	if asksGit || d.text("pdm_build.py") != "" || !d.readSetupPy() || !d.readSetupCfg() || !d.readTOML() {
 		return nil, false, false
 	}
 	for _, name := range d.names {
-		inputs = append(inputs, path.Join(dir, name))
+		inputs = f.files.appendPath(inputs, dir, name)
 	}
 	for _, pattern := range d.patterns {
 		if at := strings.IndexAny(pattern, "*?[{"); at >= 0 {
 			pattern = pattern[:at] + "*" // build backends differ in wildcard syntax, so match only the prefix
 		}
-		name := f.files.Resolve(path.Join(dir, pattern))
+		name := f.resolve(path.Join(dir, pattern))
 		start, wild := strings.CutSuffix(name, "*")
-		for _, file := range f.project {
+		for _, file := range f.scan() {
 			if rest, ok := strings.CutPrefix(file, start); name == "." || ok && (wild || rest == "" || rest[0] == '/') {
-				inputs = append(inputs, file)
+				inputs = f.files.appendPath(inputs, "", file)
 			}
 		}
 	}
@@ -58,17 +56,18 @@ var dataFiles = lazyregexp.New(`data[_-]files|\.(external-data|shared-data|share
 // project if the package contains symlinks or its metadata refers to a parent directory.
 func (f *finder) content(dir string) (files []string) {
 	for _, name := range f.below(dir) {
-		files = append(files, path.Join(dir, name))
+		files = f.files.appendPath(files, dir, name)
 	}
-	if leavesPackage().MatchString(f.metadata(dir)) || slices.ContainsFunc(files, func(name string) bool { return f.files.Resolve(name) != name }) {
-		return f.project
+	if leavesPackage().MatchString(f.metadata(dir)) || slices.ContainsFunc(files, func(name string) bool { return f.resolve(name) != name }) {
+		f.files.Spend(itemSteps * len(f.project))
+		return f.scan()
 	}
 	return files
 }
 
 var leavesPackage = lazyregexp.New(`[^.]\.\.[^.]`)
 
-func (d *declaration) text(name string) string { return readText(d.files, path.Join(d.dir, name)) }
+func (d *declaration) text(name string) string { return d.files.text(path.Join(d.dir, name)) }
 
 var (
 	cfgCode      = lazyregexp.New(`(?mi)^\s*(cmdclass|setup.requires|(ext|cffi).modules|command.packages)\b`)
@@ -78,6 +77,9 @@ var (
 // readSetupCfg collects the files that setup.cfg refers to, and reports whether it is declarative (runs no project code).
 func (d *declaration) readSetupCfg() bool {
 	text := d.text("setup.cfg")
+	if len(text) > maxDocument {
+		return false
+	}
 	for section := range strings.SplitSeq("\n"+text, "\n[") {
 		for _, value := range strings.FieldsFunc(section, func(r rune) bool { return strings.ContainsRune("\n,=:", r) }) {
 			switch value = strings.TrimSpace(value); {
@@ -99,11 +101,13 @@ var stringAssignment = lazyregexp.New(`(?m)^(\w+) *(?::[^=\n]*)?= *(?:"[^"\n]*"|
 // not, the build backend has to import the module, which runs project code.
 func (d *declaration) readAttribute(name string) (literal bool) {
 	module, attribute := path.Split("/" + strings.ReplaceAll(name, ".", "/"))
+	asPackage, asFile := module+"__init__.py", path.Clean(module)+".py"
 	for _, file := range d.below(d.dir) {
-		if !strings.HasSuffix("/"+file, module+"__init__.py") && !strings.HasSuffix("/"+file, path.Clean(module)+".py") {
+		if !strings.HasSuffix("/"+file, asPackage) && !strings.HasSuffix("/"+file, asFile) {
 			continue
 		}
-		if !slices.ContainsFunc(stringAssignment().FindAllStringSubmatch(d.text(file), -1), func(m []string) bool { return m[1] == attribute }) {
+		text := d.text(file)
+		if len(text) > maxDocument || !slices.ContainsFunc(stringAssignment().FindAllStringSubmatch(text, -1), func(m []string) bool { return m[1] == attribute }) {
 			return false
 		}
 		d.names, literal = append(d.names, file), true
@@ -135,7 +139,7 @@ func (d *declaration) readTOML() bool {
 	var settings []string
 	for file, prefix := range map[string]string{pyprojectFile: "", "hatch.toml": "tool.hatch."} {
 		var table map[string]any
-		if _, err := toml.Decode(d.text(file), &table); err != nil {
+		if _, err := d.files.decodeTOML(d.text(file), &table); err != nil {
 			return false
 		}
 		for key, value := range table {
@@ -144,6 +148,9 @@ func (d *declaration) readTOML() bool {
 	}
 	var module string
 	for _, s := range settings {
+		if !d.files.Spend(textSteps * len(s)) {
+			return false
+		}
 		key, value, _ := strings.Cut(s, "=")
 		d.data = d.data || dataFiles().MatchString(key)
 		switch copied := copySetting().FindStringSubmatch(s); {
@@ -158,7 +165,7 @@ func (d *declaration) readTOML() bool {
 			d.patterns = append(d.patterns, value)
 		}
 	}
-	if p := readPyproject(d.files, d.dir); p.Build != nil && p.Build.Backend == "flit_core.buildapi" && len(p.Project.Dynamic) > 0 {
+	if p := d.files.pyproject(d.dir); p.Build != nil && p.Build.Backend == "flit_core.buildapi" && len(p.Project.Dynamic) > 0 {
 		return d.readAttribute(cmp.Or(module, strings.ReplaceAll(p.Project.Name, "-", "_")) + ".__version__")
 	}
 	return true

@@ -1,12 +1,11 @@
 package recipe
 
 import (
+	"iter"
 	"maps"
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/BurntSushi/toml"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
@@ -21,8 +20,10 @@ type localPackage struct {
 
 // finder finds the parts of a project that a dependency file refers to.
 type finder struct {
-	files   Project
-	project []string // the paths of the project's files
+	files    *reader
+	resolve  func(name string) string // see [Project]
+	project  []string                 // the paths of the project's files
+	listSize int                      // the cost of keeping all those paths
 
 	packages []localPackage
 	archives []string // wheels, source archives and directories of them
@@ -33,14 +34,22 @@ type finder struct {
 	copiesMembers bool     // a source in the uv workspace has editable = false
 }
 
+// scan returns the project's files for one search through their names, or nil if the budget is spent.
+func (f *finder) scan() []string {
+	if !f.files.Spend(f.listSize / 512) {
+		return nil
+	}
+	return f.project
+}
+
 // add records a dependency on a local path, which is given relative to base. If the path is a package that has not been
 // seen before, add returns its directory, and otherwise "".
 func (f *finder) add(base, name string) string {
 	switch dir := path.Join(base, name); {
-	case name == "" || path.IsAbs(name) || strings.Contains(name, "://"):
+	case name == "" || path.IsAbs(name) || strings.Contains(name, "://") || !f.files.Spend(itemSteps+4*len(dir)+len(f.packages)):
 	case dir != "." && !entropy.LocalPath(dir):
 		f.outside = append(f.outside, dir)
-	case !exists(f.files, path.Join(dir, pyprojectFile)) && !exists(f.files, path.Join(dir, "setup.py")):
+	case !f.files.exists(path.Join(dir, pyprojectFile)) && !f.files.exists(path.Join(dir, "setup.py")):
 		f.archives = append(f.archives, dir)
 	case !slices.ContainsFunc(f.packages, func(p localPackage) bool { return p.dir == dir }):
 		f.packages = append(f.packages, localPackage{dir: dir})
@@ -53,12 +62,15 @@ func (f *finder) add(base, name string) string {
 var localRequirement = lazyregexp.New(`^(?:(-e|--editable|-f|--find-links)[ =]*)?(?:[\w.-]+(?:\[.*?\])? *@ *)?["']?(?:file:)?([^-"'\[;#][^"'\[;#]*)`)
 
 // addRequirements adds the paths in the lines of a requirements file. pip resolves them in its working directory, cwd.
-func (f *finder) addRequirements(file, cwd string, lines []string) {
+func (f *finder) addRequirements(file, cwd string, lines iter.Seq[string]) {
 	f.visited = append(f.visited, file)
-	for _, line := range lines {
-		for _, included := range Included(file, []byte(line)) {
+	for line := range lines {
+		if f.files.File = file; !f.files.Spend(itemSteps + len(f.visited)) {
+			return
+		}
+		for _, included := range f.files.included(file, line) {
 			if !slices.Contains(f.visited, included) && len(f.visited) < entropy.MaxSetupFiles {
-				f.addRequirements(included, cwd, requirementLines(readText(f.files, included)))
+				f.addRequirements(included, cwd, requirementLines(f.files.text(included)))
 			}
 		}
 		line, _, _ = strings.Cut(line, " --")
@@ -73,7 +85,7 @@ func (f *finder) addRequirements(file, cwd string, lines []string) {
 		case m[1] != "" || strings.HasPrefix(name, ".") || strings.Contains(name, "/") || path.Ext(name) == ".whl":
 			f.add(cwd, name)
 			if m[1] == "" {
-				f.copies = append(f.copies, path.Join(cwd, name))
+				f.copies = f.files.appendPath(f.copies, cwd, name)
 			}
 		}
 	}
@@ -81,7 +93,10 @@ func (f *finder) addRequirements(file, cwd string, lines []string) {
 
 // addLinks records a directory of package archives, as given to --find-links.
 func (f *finder) addLinks(base, name string) {
-	if dir := path.Join(base, name); name != "" && !path.IsAbs(name) && !strings.Contains(name, "://") && !slices.Contains(f.archives, dir) {
+	if name == "" || path.IsAbs(name) || strings.Contains(name, "://") {
+		return
+	}
+	if dir := path.Join(base, name); f.files.Spend(len(dir)+len(f.archives)*(1+len(dir)/256)) && !slices.Contains(f.archives, dir) {
 		f.archives = append(f.archives, dir)
 	}
 }
@@ -89,23 +104,29 @@ func (f *finder) addLinks(base, name string) {
 // addWorkspace adds a uv project, the members of its workspace and their path dependencies.
 func (f *finder) addWorkspace(root string) {
 	f.addUV(".", root)
-	workspace := readPyproject(f.files, root)
-	for _, name := range f.project {
-		if path.Base(name) == pyprojectFile && workspace.hasMember(root, path.Dir(name)) {
+	workspace := f.files.pyproject(root)
+	for _, name := range f.scan() {
+		if path.Base(name) == pyprojectFile && workspace.hasMember(&f.files.Budget, root, path.Dir(name)) {
 			f.addUV(".", path.Dir(name))
 		}
 	}
 	for _, name := range workspace.Tool.UV.FindLinks {
 		f.addLinks(root, name)
 	}
-	for line := range strings.Lines(readText(f.files, path.Join(root, lockFile))) { // scan rather than parse: every job reads this file, which can be megabytes
+	lock := path.Join(root, lockFile)
+	locked, _ := f.files.read(lock)
+	for line := range strings.Lines(decode(locked)) { // scan rather than parse: every job reads this file, which can be megabytes
 		var p struct{ Source map[string]string }
-		if !strings.HasPrefix(line, "source") || strings.Contains(line, "://") || toml.Unmarshal([]byte(line), &p) != nil {
+		if !strings.HasPrefix(line, "source") || strings.Contains(line, "://") || !f.files.Spend(itemSteps*len(line)) {
+			continue
+		}
+		f.files.File = lock
+		if _, err := f.files.decodeTOML(line, &p); err != nil {
 			continue
 		}
 		f.addLinks(root, p.Source["registry"])
 		if name := p.Source["directory"]; name != "" {
-			f.copies = append(f.copies, path.Join(root, name))
+			f.copies = f.files.appendPath(f.copies, root, name)
 		}
 		for _, key := range []string{"editable", "directory", "virtual", "path"} {
 			f.addUV(root, p.Source[key])
@@ -113,8 +134,8 @@ func (f *finder) addWorkspace(root string) {
 	}
 	for i := range f.packages {
 		p := &f.packages[i]
-		project := readPyproject(f.files, p.dir)
-		p.member, p.virtual = workspace.hasMember(root, p.dir), p.dir == root && project.Build == nil
+		project := f.files.pyproject(p.dir)
+		p.member, p.virtual = workspace.hasMember(&f.files.Budget, root, p.dir), p.dir == root && project.Build == nil
 		if packaged := project.Tool.UV.Package; packaged != nil {
 			p.virtual = !*packaged
 		}
@@ -127,7 +148,7 @@ func (f *finder) addUV(base, name string) {
 	if dir == "" {
 		return
 	}
-	sources := readPyproject(f.files, dir).Tool.UV.Sources
+	sources := f.files.pyproject(dir).Tool.UV.Sources
 	for _, dependency := range slices.Sorted(maps.Keys(sources)) {
 		alternatives, _ := sources[dependency].([]any)
 		for _, source := range append(alternatives, sources[dependency]) {
@@ -137,7 +158,7 @@ func (f *finder) addUV(base, name string) {
 			switch editable, stated := table["editable"].(bool); {
 			case editable:
 			case target != "":
-				f.copies = append(f.copies, path.Join(dir, target))
+				f.copies = f.files.appendPath(f.copies, dir, target)
 			case stated:
 				f.copiesMembers = true
 			}
@@ -148,8 +169,8 @@ func (f *finder) addUV(base, name string) {
 // addPyproject records dir as a package to install. It skips a directory whose pyproject.toml only lists dependencies,
 // as for a folder of standalone scripts.
 func (f *finder) addPyproject(dir string) {
-	p := readPyproject(f.files, dir)
-	if p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || exists(f.files, path.Join(dir, "setup.py")) ||
+	p := f.files.pyproject(dir)
+	if p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || f.files.exists(path.Join(dir, "setup.py")) ||
 		len(f.below(path.Join(dir, "src"))) > 0 {
 		f.add(".", dir)
 	}
@@ -157,8 +178,9 @@ func (f *finder) addPyproject(dir string) {
 
 // below returns the project's files in a directory, relative to it.
 func (f *finder) below(dir string) (names []string) {
-	for _, name := range f.project {
-		if rest, ok := strings.CutPrefix(name, dir+"/"); ok || dir == "." {
+	prefix := dir + "/"
+	for _, name := range f.scan() {
+		if rest, ok := strings.CutPrefix(name, prefix); (ok || dir == ".") && f.files.Spend(4+len(name)/16) {
 			names = append(names, rest)
 		}
 	}
@@ -172,7 +194,7 @@ var metadataFiles = []string{pyprojectFile, "setup.py", "setup.cfg", "hatch.toml
 func (f *finder) metadata(dir string) string {
 	var text strings.Builder
 	for _, name := range metadataFiles {
-		text.WriteString(readText(f.files, path.Join(dir, name)) + "\n")
+		text.WriteString(f.files.text(path.Join(dir, name)) + "\n")
 	}
 	return text.String()
 }
@@ -186,10 +208,11 @@ var (
 // layout returns the __init__.py files of the top-level Python packages in dir. An editable install may record the
 // names of those packages, so adding or removing one requires a rebuild.
 func (f *finder) layout(dir string) (files []string) {
-	names := f.below(dir)
+	names := slices.DeleteFunc(f.below(dir), func(name string) bool { return path.Base(name) != "__init__.py" })
+	sorted := slices.Sorted(slices.Values(names))
 	for _, name := range names {
-		if importRoot().MatchString(name) && !slices.Contains(names, path.Join(name, "../../__init__.py")) {
-			files = append(files, path.Join(dir, name))
+		if _, nested := slices.BinarySearch(sorted, path.Join(name, "../../__init__.py")); !nested && importRoot().MatchString(name) {
+			files = f.files.appendPath(files, dir, name)
 		}
 	}
 	return files

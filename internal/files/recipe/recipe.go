@@ -2,6 +2,7 @@
 package recipe
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ type Recipe struct {
 	Required []string // paths in the job's working directory
 	Optional []string // paths that are dependencies if they exist
 	Patterns []string // for [path.Match]; matching paths are dependencies too
-	// Requirements are files that may include others with -r or -c; see [Included].
+	// Requirements are files that may include others with -r or -c; see [Budget.Included].
 	Requirements []string
 
 	kind  kind
@@ -55,7 +56,13 @@ const MaxFile = 16 << 20
 // For returns the recipe for a job's setup. If the setup's command is the path of a dependency file, such as
 // requirements.txt, the file's content selects the recipe. If the files argument is nil or lacks that file, the file's
 // name selects it. Errors have CodeInvalid.
-func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
+func For(setup *entropy.Setup, files Files) (Recipe, error) {
+	limited := &reader{files: files}
+	r, err := choose(setup, limited)
+	return r, cmp.Or(limited.Err(), err)
+}
+
+func choose(setup *entropy.Setup, files *reader) (r Recipe, err error) {
 	text := strings.TrimSpace(setup.Command)
 	r = Recipe{Script: setup.Command, Required: slices.Clone(setup.Files), named: setup.Files, file: path.Clean(text)}
 	if r.kind, err = recognize(text, files); err != nil {
@@ -83,13 +90,13 @@ func For(setup *entropy.Setup, files Files) (r Recipe, err error) {
 			r.Optional = append(r.Optional, path.Join(root, ".python-version"), path.Join(root, "uv.toml"))
 		}
 		if lock := path.Join(root, lockFile); path.Base(r.file) != lockFile {
-			if r.Optional = append(r.Optional, lock); !exists(files, lock) {
+			if r.Optional = append(r.Optional, lock); !files.exists(lock) {
 				r.Script = uv + "lock --project " + shell.Words("./"+dir) + " && " + r.Script
 			}
 		}
 	default:
 		r.Script = makeVenv
-		if p := readPyproject(files, dir); len(p.Project.Dependencies) > 0 {
+		if p := files.pyproject(dir); len(p.Project.Dependencies) > 0 {
 			r.Script += " && " + pipInstall + "-- " + shell.Words(p.Project.Dependencies...)
 		}
 	}
@@ -116,11 +123,19 @@ func namedPaths(command string) (paths, patterns []string) {
 var include = lazyregexp.New(`(?m)^[\x{FEFF} \t]*(?:- +)?(?:-r|-c|--requirement|--constraint)[ =]*(?:file:)?(\S+)`)
 
 // Included returns the files that a requirements file or a conda environment includes.
-func Included(file string, content []byte) (paths []string) {
-	for _, m := range include().FindAllStringSubmatch(decode(content), -1) {
-		if p := path.Join(path.Dir(file), m[1]); entropy.LocalPath(p) {
-			paths = append(paths, p)
+func (b *Budget) Included(file string, content []byte) []string {
+	b.File = file
+	return b.included(file, decode(content))
+}
+
+func (b *Budget) included(file, text string) (paths []string) {
+	for line := range strings.Lines(text) {
+		if !b.Spend(itemSteps + 2*len(line)) {
+			return nil
+		}
+		if m := include().FindStringSubmatch(line); m != nil {
+			paths = b.appendPath(paths, path.Dir(file), m[1])
 		}
 	}
-	return paths
+	return slices.DeleteFunc(paths, func(p string) bool { return !entropy.LocalPath(p) })
 }

@@ -26,7 +26,7 @@ func TestFor(t *testing.T) {
 }
 
 func TestIncluded(t *testing.T) {
-	got := Included("env/requirements.txt", []byte("\ufeff-r base.txt\r\nnumpy\r\n# -r no.txt\n--constraint=../pins.txt\n    - -r file:pip.txt\n-r ../../outside.txt\n"))
+	got := new(Budget).Included("env/requirements.txt", []byte("\ufeff-r base.txt\r\nnumpy\r\n# -r no.txt\n--constraint=../pins.txt\n    - -r file:pip.txt\n-r ../../outside.txt\n"))
 	if want := []string{"env/base.txt", "pins.txt", "env/pip.txt"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -2,17 +2,15 @@ package recipe
 
 import (
 	"bytes"
-	"io"
+	"iter"
 	"path"
 	"slices"
 	"strings"
 
-	"github.com/BurntSushi/toml"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // kind classifies a setup's command: a shell command, or one of the types of dependency file.
@@ -42,10 +40,10 @@ var (
 	comment     = lazyregexp.New(`(?m)(^|[ \t])#.*`)
 )
 
-func recognize(text string, files Files) (kind, error) {
+func recognize(text string, files *reader) (kind, error) {
 	file, usual := path.Clean(text), usualName().MatchString(text)
 	data := usual || dataName().MatchString(text)
-	raw, found := read(files, file)
+	raw, found := files.read(file)
 	content := decode(raw)
 	switch base := path.Base(file); {
 	case !found && !data, !usual && strings.HasPrefix(content, "#!"):
@@ -54,7 +52,7 @@ func recognize(text string, files Files) (kind, error) {
 		return kindByName(file), nil
 	case base == pyprojectFile:
 		return recognizePyproject(file, files)
-	case parseConda(content).Dependencies != nil:
+	case (len(content) <= maxDocument || kindByName(file) == conda) && files.parseConda(content).Dependencies != nil:
 		if bytes.IndexByte(raw, 0) >= 0 {
 			return conda, entropy.Errorf(entropy.CodeInvalid, "%s is saved as UTF-16, which conda cannot read on workers; save it as UTF-8", file)
 		}
@@ -66,7 +64,7 @@ func recognize(text string, files Files) (kind, error) {
 	case !data:
 		return command, nil
 	}
-	if err := yaml.Unmarshal([]byte(content), new(any)); err != nil && kindByName(file) == conda {
+	if err := files.decodeYAML(content, new(any)); err != nil && kindByName(file) == conda {
 		return command, entropy.Errorf(entropy.CodeInvalid, "cannot read the setup %s: %v", file, err)
 	}
 	return command, entropy.Errorf(entropy.CodeInvalid, "the setup %s is neither a command nor a known file: "+
@@ -94,23 +92,23 @@ func mayBeScript(file, content string) bool {
 	return ext != ".txt" && ext != ".in" && ext != ".pip" && !onlyRequirement().MatchString(content)
 }
 
-func recognizePyproject(file string, files Files) (kind, error) {
+func recognizePyproject(file string, files *reader) (kind, error) {
 	var p pyproject
-	keys, err := toml.Decode(readText(files, file), &p)
+	keys, err := files.decodeTOML(files.text(file), &p)
 	switch {
 	case err != nil:
 		return command, entropy.Errorf(entropy.CodeInvalid, "cannot read the setup %s: %v", file, err)
-	case exists(files, path.Join(file, "..", lockFile)), keys.IsDefined("tool", "uv"), p.Build != nil && p.Build.Backend == "uv_build",
+	case files.exists(path.Join(file, "..", lockFile)), keys.IsDefined("tool", "uv"), p.Build != nil && p.Build.Backend == "uv_build",
 		workspaceOf(files, path.Dir(file)) != path.Dir(file):
 		return uvProject, nil
-	case p.Project.Name == "" && p.Build == nil && !exists(files, path.Join(file, "../setup.py")):
+	case p.Project.Name == "" && p.Build == nil && !files.exists(path.Join(file, "../setup.py")):
 		return command, entropy.Errorf(entropy.CodeInvalid, "the setup %s has nothing to install: it has no [project] or [build-system] table", file)
 	}
 	return pipProject, nil
 }
 
 func isRequirements(content string) bool {
-	for _, line := range requirementLines(content) {
+	for line := range requirementLines(content) {
 		if !requirement().MatchString(line) {
 			return false
 		}
@@ -119,13 +117,14 @@ func isRequirements(content string) bool {
 }
 
 // requirementLines returns the logical lines of a requirements file, without comments.
-func requirementLines(content string) (lines []string) {
-	for line := range strings.Lines(strings.ReplaceAll(comment().ReplaceAllString(content, ""), "\\\n", " ")) {
-		if line = strings.TrimSpace(line); line != "" {
-			lines = append(lines, line)
+func requirementLines(content string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for line := range strings.Lines(strings.ReplaceAll(comment().ReplaceAllString(content, ""), "\\\n", " ")) {
+			if line = strings.TrimSpace(line); line != "" && !yield(line) {
+				return
+			}
 		}
 	}
-	return lines
 }
 
 // condaFile is a conda environment file.
@@ -134,13 +133,14 @@ type condaFile struct {
 	Variables    map[string]string
 }
 
-func parseConda(content string) (c condaFile) {
-	_ = yaml.Unmarshal([]byte(content), &c) // c stays empty if this is not a conda file
+func (b *Budget) parseConda(content string) (c condaFile) {
+	_ = b.decodeYAML(content, &c) // c stays empty if this is not a conda file
 	return c
 }
 
 // pip returns the lines that conda passes to pip.
 func (c condaFile) pip() (lines []string) {
+	defer catchPanic(new(error)) // the build reports an invalid file
 	for i := range c.Dependencies {
 		var section struct{ Pip []string }
 		if c.Dependencies[i].Decode(&section) == nil {
@@ -173,51 +173,19 @@ type pyproject struct {
 }
 
 // hasMember reports whether dir is in the uv workspace that p defines in the directory root.
-func (p *pyproject) hasMember(root, dir string) bool {
+func (p *pyproject) hasMember(b *Budget, root, dir string) bool {
 	w := &p.Tool.UV.Workspace
-	matches := func(pattern string) bool { ok, _ := path.Match(path.Join(root, pattern), dir); return ok }
-	return dir == root || slices.ContainsFunc(w.Members, matches) && !slices.ContainsFunc(w.Exclude, matches)
+	matches := func(pattern string) bool { return b.Spend(1) && b.Match(path.Join(root, pattern), dir) }
+	return dir == root || b.Spend(1) && slices.ContainsFunc(w.Members, matches) && !slices.ContainsFunc(w.Exclude, matches)
 }
 
 // workspaceOf returns the root of the uv workspace that dir is a member of, or else dir.
-func workspaceOf(files Files, dir string) string {
-	for root := dir; root != "." && entropy.LocalPath(root) && !exists(files, path.Join(dir, lockFile)); {
+func workspaceOf(files *reader, dir string) string {
+	for root := dir; root != "." && entropy.LocalPath(root) && !files.exists(path.Join(dir, lockFile)); {
 		root = path.Dir(root)
-		if p := readPyproject(files, root); p.hasMember(root, dir) {
+		if p := files.pyproject(root); p.hasMember(&files.Budget, root, dir) {
 			return root
 		}
 	}
 	return dir
-}
-
-func readPyproject(files Files, dir string) (p pyproject) {
-	_, _ = toml.Decode(readText(files, path.Join(dir, pyprojectFile)), &p) // the build reports an invalid file
-	return p
-}
-
-func read(files Files, name string) ([]byte, bool) {
-	if files == nil || !entropy.LocalPath(name) {
-		return nil, false
-	}
-	return files.Read(name)
-}
-
-func exists(files Files, name string) bool {
-	_, ok := read(files, name)
-	return ok
-}
-
-func readText(files Files, name string) string {
-	raw, _ := read(files, name)
-	return decode(raw)
-}
-
-// decode converts text to UTF-8 with line feeds. It returns undecodable content unchanged.
-func decode(raw []byte) string {
-	if r, err := textfile.NewReader(bytes.NewReader(raw), textfile.Options{}); err == nil {
-		if text, err := io.ReadAll(io.LimitReader(r, MaxFile)); err == nil {
-			return string(text)
-		}
-	}
-	return string(raw)
 }

@@ -9,9 +9,10 @@ import (
 
 var (
 	// pythonToken matches a comment, a string, a parenthesis, an operator that builds strings or arguments, the start of an
-	// f-string, or a name with its leading dot and trailing equals sign.
-	pythonToken = lazyregexp.New(`#.*|r?(?:(?s:"""(?:\\.|.)*?"""|'''(?:\\.|.)*?''')|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|[()+%]|\*\*|` +
-		`(?i:r?fr?)["']|\.?[\pL_]\w*(?:\s*=+)?`)
+	// f-string, or a name with its leading dot and trailing equals sign. An unclosed string extends to the end of the
+	// text, which keeps the search linear.
+	pythonToken = lazyregexp.New(`#.*|r?(?s:"""(?:\\.|.)*?(?:"""|\z)|'''(?:\\.|.)*?(?:'''|\z)|"(?:\\.|[^"\\])*(?:"|\\?\z)|'(?:\\.|[^'\\])*(?:'|\\?\z))|` +
+		`[()+%]|\*\*|(?i:r?fr?)["']|\.?[\pL_]\w*(?:\s*=+)?`)
 	// readingName matches the Python identifiers that a setup.py may use and still count as running no project code.
 	// They let it read files by literal name, but not search for other files or run them.
 	readingName = lazyregexp.New(`^(from|import|with|as|for|in|if|not|and|or|True|False|None|__file__|__name__\s*==|setuptools|os|io|re|codecs|pathlib|` +
@@ -27,6 +28,9 @@ var (
 // and the contents of explicitly named files.
 func (d *declaration) readSetupPy() bool {
 	text, variables, literals := d.text("setup.py"), make(map[string]bool), make(map[string]bool)
+	if text == "" || len(text) > maxDocument {
+		return text == ""
+	}
 	for _, m := range pythonBinding().FindAllStringSubmatch(text, -1) {
 		variables[m[1]] = true
 	}
@@ -48,9 +52,9 @@ func (d *declaration) readSetupPy() bool {
 		}
 		previous = token
 	}
-	for _, file := range d.project { // a path may be joined from parts
+	for _, file := range d.scan() { // a path may be joined from parts
 		if literals[path.Base(file)] {
-			d.found = append(d.found, file)
+			d.found = d.files.appendPath(d.found, "", file)
 		}
 	}
 	return true

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // maxHead is how many bytes of a file are examined.
@@ -31,7 +32,7 @@ type Program struct {
 // Read examines the named file. If it cannot be executed, the error has [entropy.CodeInvalid], a one-sentence reason,
 // and a hint for fixing it.
 func Read(name string) (Program, error) {
-	f, err := os.Open(name)
+	f, err := jobfs.Open(name)
 	if err != nil {
 		return Program{}, err
 	}

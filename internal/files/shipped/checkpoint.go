@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
 // InCheckpoint is the subdirectory of a checkpoint that holds the job's changed files and their [State].
@@ -84,7 +85,7 @@ func copyLive(from, to *os.Root, name string, admit func(fs.FileInfo) error) (su
 
 // ReadSnapshot returns the state in a directory that [Copy.Snapshot] filled.
 func ReadSnapshot(dir string) (State, error) {
-	f, err := os.OpenInRoot(dir, checkpointState)
+	f, err := collect.Open(collect.File{Root: dir, Name: checkpointState})
 	if err != nil {
 		return State{}, err
 	}

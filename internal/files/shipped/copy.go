@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -151,7 +152,7 @@ func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) err
 		return err
 	}
 	defer root.Close()
-	return fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+	return jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if name == "." {
 			return err
 		}
@@ -179,7 +180,7 @@ func (c *Copy) MakeReadable() (lost []string, _ error) {
 		return nil, err
 	}
 	defer root.Close()
-	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+	err = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && (d.IsDir() || d.Type().IsRegular()) {
 			err = makeReadable(root, name, d, c.Given[name] == nil)
 		}

@@ -116,10 +116,42 @@ func readState(r io.Reader) (s State, err error) {
 	if err != nil {
 		return s, err
 	}
+	if !fewValues(text) {
+		return s, entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files exceeds the limit of %d entries or %d values", maxListed, maxValues)
+	}
 	if json.Unmarshal(text, &s) != nil || slices.ContainsFunc(s.Entries, func(e Entry) bool { return !entropy.LocalPath(e.Path) }) {
 		return s, entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files is damaged")
 	}
 	return s, nil
+}
+
+// Limits on the JSON text of a state. Two bytes of it can decode to a whole [Entry].
+const (
+	maxListed = 2 * entropy.MaxTreeEntries // items in the state's own lists
+	maxValues = 5_000_000
+)
+
+// fewValues reports whether the JSON text of a state is within maxListed and maxValues.
+func fewValues(text []byte) bool {
+	depth, listed, values, quoted := 0, 0, 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+		case c == '[' || c == '{':
+			depth++
+		case c == ']' || c == '}':
+			depth--
+		case c == ',' && depth == 2:
+			listed++
+		case c == ',':
+			values++
+		}
+	}
+	return listed <= maxListed && values <= maxValues
 }
 
 // Version identifies the content of an entry.

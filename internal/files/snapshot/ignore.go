@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +16,13 @@ import (
 )
 
 const ownIgnoreFile = ".entropyignore"
+
+// Limits on ignore files. A compiled rule takes about a hundred times the memory of its text.
+const (
+	maxIgnoreFile = 4 << 20
+	maxRuleLength = 16 << 10
+	maxRules      = 100_000 // that apply in one directory
+)
 
 // ignoreFiles are read in every directory of a project.
 var ignoreFiles = []string{".gitignore", ownIgnoreFile}
@@ -54,7 +62,7 @@ func (rs rules) match(path string, dir bool) (git *rule) {
 
 // withFile returns rs extended by the rules in an ignore file, which need not exist.
 func (rs rules) withFile(file, base string) (rules, error) {
-	if info, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && info.IsDir() {
+	if info, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && info.Mode()&(fs.ModeDir|fs.ModeNamedPipe) != 0 {
 		return rs, nil
 	}
 	text, err := smallfile.Read(file)
@@ -66,6 +74,9 @@ func (rs rules) withFile(file, base string) (rules, error) {
 	}
 	rs = slices.Clip(rs)
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		if len(text) > maxIgnoreFile || len(line) > maxRuleLength && line[0] != '#' || len(rs) > maxRules {
+			return nil, fmt.Errorf("%s exceeds the limits of ignore files: %d MiB, %d rules, and %d bytes in a rule", file, maxIgnoreFile>>20, maxRules, maxRuleLength)
+		}
 		if r, ok := parseRule(strings.TrimRight(line, "\r\n")); ok {
 			r.base, r.own = bytewise(base), filepath.Base(file) == ownIgnoreFile
 			rs = append(rs, r)

@@ -237,8 +237,11 @@ func (m *Manifest) Inputs() (files []entropy.Input) {
 	return files
 }
 
-// AddTree adds the entries of another tree under the directory dir.
-func (m *Manifest) AddTree(dir string, other *Manifest) {
+// AddTree adds the entries of another tree under the directory dir. It returns CodeInvalid if the result is too large.
+func (m *Manifest) AddTree(dir string, other *Manifest) error {
+	if err := checkRoom(dir, len(m.Entries)+len(other.Entries)+1, m.minSize()+other.minSize()+len(dir)*len(other.Entries)); err != nil {
+		return err
+	}
 	first := len(m.Blobs)
 	m.Blobs = append(m.Blobs, other.Blobs...)
 	m.Entries = append(m.Entries, Entry{Kind: Dir, Path: dir})
@@ -248,21 +251,46 @@ func (m *Manifest) AddTree(dir string, other *Manifest) {
 		}
 		m.Entries = append(m.Entries, e)
 	}
+	return nil
 }
 
-// AddInputs adds input files, each as a separate blob, together with their parent directories. It does not check them:
-// pass the encoded result through [Parse].
-func (m *Manifest) AddInputs(inputs []entropy.Input) {
+// minSize returns a lower bound on the length of the encoded manifest.
+func (m *Manifest) minSize() int {
+	size := 2 * sha256.Size * len(m.Blobs)
+	for i := range m.Entries {
+		e := &m.Entries[i]
+		size += len(e.Path) + len(e.SHA256) + len(e.Target)
+	}
+	return size
+}
+
+// checkRoom returns an error if adding the named input gives a manifest too many entries or bytes.
+func checkRoom(name string, entries, size int) error {
+	if entries <= entropy.MaxTreeEntries && size <= MaxManifest {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeInvalid, "with %.80q, the job's inputs exceed the limit of %d entries, listed in %d MiB; pack them into an archive",
+		name, entropy.MaxTreeEntries, MaxManifest>>20)
+}
+
+// AddInputs adds input files, each as a separate blob, together with their parent directories. It checks only the
+// size of the list: pass the encoded result through [Parse].
+func (m *Manifest) AddInputs(inputs []entropy.Input) error {
+	size := m.minSize()
 	dirs, blobs := map[string]bool{".": true, "/": true}, make(map[Blob]int)
 	var addDir func(dir string)
 	addDir = func(dir string) {
 		if !dirs[dir] {
-			dirs[dir] = true
+			dirs[dir], size = true, size+len(dir)
 			addDir(path.Dir(dir))
 			m.Entries = append(m.Entries, Entry{Kind: Dir, Path: dir})
 		}
 	}
 	for _, in := range inputs {
+		size += len(in.Path)
+		if err := checkRoom(in.Path, len(m.Entries), size); err != nil {
+			return err
+		}
 		if in.Dir {
 			addDir(in.Path)
 			continue
@@ -274,6 +302,7 @@ func (m *Manifest) AddInputs(inputs []entropy.Input) {
 		}
 		m.Entries = append(m.Entries, Entry{Kind: File, Path: in.Path, Mode: cmp.Or(in.Mode, 0o644), Size: in.Size, SHA256: in.SHA256, Blob: blobs[blob]})
 	}
+	return nil
 }
 
 // Store opens content by its hash.

@@ -38,7 +38,12 @@ func CutTimes(text []byte) (manifest, times []byte) {
 // keeping their order. Anything that a job writes is then newer than its project, even if the submitter's clock was
 // ahead.
 func (m *Manifest) SetTimes(blob []byte, now time.Time) error {
-	lines := bytes.Fields(bytes.TrimPrefix(blob, []byte(timesHeader)))
+	var lines [][]byte
+	for line := range bytes.FieldsSeq(bytes.TrimPrefix(blob, []byte(timesHeader))) {
+		if lines = append(lines, line); len(lines) > entropy.MaxTreeEntries {
+			return entropy.Errorf(entropy.CodeInvalid, "invalid tree: it has more than %d modification times", entropy.MaxTreeEntries)
+		}
+	}
 	var timed []*Entry
 	for i := range m.Entries {
 		if e := &m.Entries[i]; e.Kind != Link {

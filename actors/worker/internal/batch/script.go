@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/host/propagate"
 )
 
@@ -70,7 +71,7 @@ if [ -n "$BASH_ENV" ]; then . "$BASH_ENV"; else unset BASH_ENV; fi
 
 // prepareLogin writes loginFile if the script uses a login shell. Call it with the job's permissions.
 func (j *Job) prepareLogin() error {
-	f, err := os.Open(filepath.Join(j.Inputs, j.Assignment.Spec.Command[0]))
+	f, err := jobfs.Open(filepath.Join(j.Inputs, j.Assignment.Spec.Command[0]))
 	if err != nil {
 		return nil //nolint:nilerr // starting the script reports it
 	}

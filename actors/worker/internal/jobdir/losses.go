@@ -3,6 +3,7 @@ package jobdir
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,8 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
-	"github.com/entropy-fabric/entropy/internal/files/smallfile"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -93,8 +94,16 @@ func failForStrays(c *entropy.Completion, strays []string, where string) {
 		human.Some(strays, 3), where))
 }
 
+// maxScript is how many bytes of a job's script are searched for paths.
+const maxScript = 16 << 20
+
 func (d *Copy) script() []byte {
-	script, _ := smallfile.Read(filepath.Join(d.Workspace.Inputs(), filepath.Base(d.Script))) // not every job has a script
+	f, err := jobfs.Open(filepath.Join(d.Workspace.Inputs(), filepath.Base(d.Script)))
+	if err != nil {
+		return nil // not every job has a script
+	}
+	defer f.Close()
+	script, _ := io.ReadAll(io.LimitReader(f, maxScript)) // a part is still worth searching
 	return script
 }
 

@@ -1,0 +1,89 @@
+// Package jobfs reads and removes files that a job controls. A job can put a FIFO in the place of any file, and make
+// directories of any size and depth. Package os would then block, or run out of memory or file descriptors.
+package jobfs
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+const (
+	maxEntries = 1_000_000 // in one directory
+	maxPath    = 4096      // bytes
+	maxListed  = 256 << 20 // bytes of paths in one walk, counting entrySize more for each
+	entrySize  = 128
+)
+
+// ErrTooMany means that a directory or tree has too many entries to list.
+var ErrTooMany = errors.New("too many files")
+
+// Open opens a regular file for reading, and rejects any other kind without blocking.
+func Open(name string) (*os.File, error) {
+	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		f.Close()
+		return nil, cmp.Or(err, fmt.Errorf("%s is not a regular file", name))
+	}
+	return f, nil
+}
+
+// ReadDir returns a directory's entries, sorted by name.
+func ReadDir(root *os.Root, name string) ([]fs.DirEntry, error) {
+	if len(name) > maxPath {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.ENAMETOOLONG}
+	}
+	list, err := readSome(root, name, maxEntries+1)
+	if len(list) > maxEntries {
+		return nil, fmt.Errorf("%w in %.200q: the limit is %d", ErrTooMany, name, maxEntries)
+	}
+	slices.SortFunc(list, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+	return list, err
+}
+
+// readSome returns up to n entries of a directory.
+func readSome(root *os.Root, name string, n int) ([]fs.DirEntry, error) {
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	list, err := f.ReadDir(n)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return list, err
+}
+
+// Walk is like [fs.WalkDir]. It passes an error to visit for a directory that is too deep, or makes the tree too large.
+func Walk(root *os.Root, name string, visit fs.WalkDirFunc) error {
+	return fs.WalkDir(&walk{FS: root.FS(), root: root}, name, visit)
+}
+
+// walk is the file system of one [Walk].
+type walk struct {
+	fs.FS
+	root   *os.Root
+	listed int
+}
+
+func (w *walk) Stat(name string) (fs.FileInfo, error) { return w.root.Stat(name) }
+
+func (w *walk) ReadDir(name string) ([]fs.DirEntry, error) {
+	list, err := ReadDir(w.root, name)
+	for _, e := range list {
+		if w.listed += entrySize + len(name) + len(e.Name()); w.listed > maxListed {
+			return nil, fmt.Errorf("%w: at %.200q, their list exceeds the limit of %d MiB", ErrTooMany, name, maxListed>>20)
+		}
+	}
+	return list, err
+}
