@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // fetchInputs copies a job's inputs into its input directory, and also into its working directory if that is a
@@ -108,11 +108,6 @@ func (n *Node) fetchInput(ctx context.Context, places []inputPlace, in *entropy.
 }
 
 func (p *inputPlace) copy(cached string, in *entropy.Input) error {
-	src, err := os.Open(cached)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
 	if dir := path.Dir(in.Path); dir != "." {
 		if err := p.root.MkdirAll(filepath.FromSlash(dir), 0o755); err != nil {
 			return err
@@ -123,16 +118,8 @@ func (p *inputPlace) copy(cached string, in *entropy.Input) error {
 	if p.own {
 		mode |= 0o200
 	}
-	dst, err := p.root.OpenFile(filepath.FromSlash(in.Path), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode|0o200)
-	if err != nil {
+	if err := p.root.Remove(in.Path); err != nil && !os.IsNotExist(err) { // an interrupted fetch may have left it
 		return err
 	}
-	_, err = io.Copy(dst, src) // uses copy_file_range, so the kernel copies the data
-	if cerr := dst.Chmod(mode); err == nil {
-		err = cerr // Chmod bypasses the umask
-	}
-	if cerr := dst.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return tree.CopyFile(cached, filepath.Join(p.dir, in.Path), uint32(mode))
 }

@@ -42,8 +42,14 @@ func (r *remote) packages() bool {
 	return r.client == nil || r.client.Hello().Packages // a supervisor that is started later will run this release
 }
 
-// mounts reports whether the supervisor should mount the job's files instead of copying them. Container jobs are
-// excluded, because a container runtime may not see the supervisor's mounts.
+func (r *remote) overlays() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.client != nil && r.client.Hello().Overlays
+}
+
+// mounts reports whether the job's files should be mounted instead of copied. An older supervisor is never asked to
+// mount, because it may lack the capability that an upgrade has given to the agent.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
 	files, size := len(spec.Inputs), int64(0)
 	for i := range spec.Inputs {
@@ -53,7 +59,8 @@ func (n *Node) mounts(spec *entropy.JobSpec) bool {
 		files, size = files+t.Files, size+t.Size
 	}
 	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
-	return large && spec.Image == "" && spec.Handler == "" && workspace.CanMount() && n.supportsTrees()
+	able := large && (workspace.CanMount() || spec.Image != "") // without the capability, a container's inputs are linked
+	return able && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
 }
 
 // openBlob downloads content for the cache, starting at offset.
@@ -77,10 +84,8 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 		return err
 	}
 	spec, mount := &a.Spec, n.mounts(&a.Spec)
-	plan := workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == ""}
-	// A job with checkpoints gets no mounted working directory: the agent must access its checkpoints while it runs,
-	// and relies on fsync there.
-	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir && spec.Checkpoint == nil, mount && spec.HasInputs()
+	plan := workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == "", Durable: spec.Checkpoint != nil}
+	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir, mount && spec.HasInputs()
 	defer n.cache.Trim() // runs after the plan is saved, and waits for any eviction in progress
 	var release func()
 	if p := spec.Project; p != nil {
@@ -105,6 +110,12 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 	}
 	if err := d.SavePlan(&plan); err != nil {
 		return err
+	}
+	if spec.Handler != "" && plan.MountInputs { // a handler runs in this process; removing its workspace unmounts the inputs
+		if err := d.Mount(&plan, 0, 0, nil); err != nil {
+			n.log.Debug("cannot mount cached inputs; the handler gets a copy", slog.Any("error", err))
+			plan.MountInputs = false
+		}
 	}
 	return d.Fill(ctx, &plan, plan.InWorkdir && !plan.MountWorkdir, !plan.MountInputs)
 }

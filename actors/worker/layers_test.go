@@ -57,10 +57,15 @@ func TestJobsCannotChangeCachedTrees(t *testing.T) {
 	}
 }
 
-func TestRootMountsLargeTrees(t *testing.T) {
+func needMounts(t *testing.T) {
+	t.Helper()
 	if testenv.Root(t, "mount an overlay"); !workspace.CanMount() {
 		testenv.Missing(t, "root may not mount file systems here")
 	}
+}
+
+func TestRootMountsLargeTrees(t *testing.T) {
+	needMounts(t)
 	f := newFabric(t)
 	f.startNode(Config{Exec: true, RunAs: RunAsJob})
 	spec := script(`test "$(stat -f -c %T .)" = overlayfs && test -O d/1`)

@@ -129,7 +129,7 @@ func (r *run) filledDisk() bool {
 	for _, dir := range []string{r.dir.Path(), r.e.root.Temp(r.item.Assignment.AssignmentID)} {
 		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // unreadable files are not counted
 			var st unix.Stat_t
-			if unix.Lstat(path, &st) == nil {
+			if unix.Lstat(path, &st) == nil && (st.Nlink == 1 || !r.plan.MountWorkdir && !r.plan.MountInputs) { // large mounted files are links into the cache
 				size += uint64(st.Blocks) * 512
 			}
 			return nil

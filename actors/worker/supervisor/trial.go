@@ -33,6 +33,11 @@ type Trial struct {
 	Tame      bool   `json:"tame"`      // the worker itself has no_new_privs, so all jobs do, even without limits
 	Found     Found  `json:"found"`
 
+	// Mounts is "shared" if a test overlay was visible to the whole host, "private" if not, and "none" if mounting failed.
+	// An older supervisor leaves it empty.
+	Mounts     string `json:"mounts,omitempty"`
+	MountError string `json:"mount_error,omitempty"`
+
 	Told json.RawMessage `json:"told,omitempty"` // the settings that the agent last sent with Client.Tell
 }
 
@@ -87,6 +92,7 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 	}
 	t.Tame, t.Loose = tame(), e.children.adopt == nil && b.cgroup == nil
 	t.Lack, t.Why = e.slots.lacks()
+	t.Mounts, t.MountError = e.tryMount()
 	if told := e.told.Load(); told != nil {
 		t.Told = *told
 	}

@@ -49,6 +49,8 @@ type Plan struct {
 	// the files into the others.
 	MountWorkdir bool `json:"mount_workdir,omitempty"`
 	MountInputs  bool `json:"mount_inputs,omitempty"`
+	// Durable means that fsync must work in a mounted workspace, as it must for checkpoints.
+	Durable bool `json:"durable,omitempty"`
 
 	Setup *SetupPlan `json:"setup,omitempty"`
 }

@@ -3,6 +3,7 @@ package workspace
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // A job sees cached file trees through an overlayfs mount, which copies a file only when the job writes to it. The
@@ -50,7 +50,11 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 		for _, l := range p.Layers() {
 			lowers = append(lowers, l.lower())
 		}
-		if err := mountOverlay(d.path, d.path, state+"/workspace", lowers, userns); err != nil {
+		mode := fastOverlay
+		if p.Durable {
+			mode = durableOverlay
+		}
+		if err := mountOverlay(d.path, d.path, state+"/workspace", mode, lowers, userns); err != nil {
 			return err
 		}
 	}
@@ -66,15 +70,22 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 			return err
 		}
 	}
-	return mountOverlay(d.Inputs(), upper, state+"/inputs", []string{p.Inputs.Files()}, userns)
+	return mountOverlay(d.Inputs(), upper, state+"/inputs", fastOverlay, []string{p.Inputs.Files()}, userns)
 }
+
+// With "metacopy", chmod, rename and link leave a file's content in its layer. With "volatile", fsync does nothing, and
+// unmounting does not flush the whole file system.
+const (
+	fastOverlay    = "metacopy=on,volatile"
+	durableOverlay = "metacopy=off"
+)
 
 // optionEscaper quotes a path in the options of an overlay.
 var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
 
 // mountOverlay mounts an overlay at target. The `work` argument is the path at which it creates the overlayfs work
 // directory. With userns, it also creates a mount point next to that for each lower layer.
-func mountOverlay(target, upper, work string, lowers []string, userns *os.File) error {
+func mountOverlay(target, upper, work, mode string, lowers []string, userns *os.File) error {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		return err
 	}
@@ -90,9 +101,8 @@ func mountOverlay(target, upper, work string, lowers []string, userns *os.File) 
 		}
 		names[i] = optionEscaper.Replace(lower)
 	}
-	// Without "volatile", unmounting would flush the whole file system.
 	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=" + optionEscaper.Replace(upper) + ",workdir=" + optionEscaper.Replace(work) +
-		",redirect_dir=on,metacopy=off,index=off,volatile"
+		",redirect_dir=on,index=off," + mode
 	if err := unix.Mount("entropy", target, "overlay", unix.MS_NODEV|unix.MS_NOSUID, options); err != nil {
 		return fmt.Errorf("mount an overlay: %w", err)
 	}
@@ -126,6 +136,9 @@ func (d Dir) Unmount() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if last, err := os.Open(d.path); err == nil { // dropping the last reference to a durable overlay waits for the disk
+		defer func() { go last.Close() }()
+	}
 	detach(d.Inputs())
 	detach(d.path)
 	for _, e := range list {
@@ -142,11 +155,40 @@ func (d Dir) Retain(p *Plan, files []spool.File) error {
 		switch f := &files[i]; {
 		case p.MountInputs && f.Root == own+"/inputs":
 			name := "retained-" + strconv.Itoa(i)
-			err = tree.CopyFile(f.Root+"/"+f.Name, own+"/"+name, 0o600)
-			f.Root, f.Name = own, name
+			if err = copyOut(*f, own+"/"+name); err == nil {
+				f.Root, f.Name = own, name
+			}
 		case p.MountWorkdir && strings.HasPrefix(f.Root, own+"/"): // a directory that the job moved leaves its files in the layer
-			err = unix.Lchown(f.Root+"/"+f.Name, os.Geteuid(), -1) // any change makes the overlay copy the file to its upper layer
+			err = copyUp(*f)
 		}
 	}
 	return err
+}
+
+func copyOut(file spool.File, to string) error {
+	in, err := Open(file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Close())
+}
+
+// copyUp makes the overlay copy a file's content to its upper layer, by opening it for writing.
+func copyUp(file spool.File) error {
+	root, err := os.OpenRoot(file.Root)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	f, err := root.OpenFile(file.Name, os.O_WRONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }

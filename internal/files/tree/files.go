@@ -75,6 +75,24 @@ func Copy(ctx context.Context, entries []Entry, from, to string, addMode uint32,
 	return err
 }
 
+// HardLink fills an empty directory with hard links to the entries in another. It copies files that cannot be linked.
+// Every user can list the new subdirectories.
+func HardLink(entries []Entry, from, to string) (err error) {
+	for i := 0; i < len(entries) && err == nil; i++ {
+		switch e, name := &entries[i], to+"/"+entries[i].Path; {
+		case e.Kind == Dir:
+			if err = MakeDir(name); err == nil {
+				err = os.Chmod(name, 0o755) //nolint:gosec // the directory above restricts access
+			}
+		case e.Kind == Link:
+			err = os.Symlink(e.Target, name)
+		case os.Link(from+"/"+e.Path, name) != nil:
+			err = CopyFile(from+"/"+e.Path, name, e.Mode|0o400)
+		}
+	}
+	return err
+}
+
 func copyTime(from, to string) error {
 	info, err := os.Lstat(from)
 	if err != nil {
@@ -104,6 +122,9 @@ func MakeDir(name string) error {
 
 // CopyFile copies a file to a name that must not exist. After an error there is no partial copy.
 func CopyFile(from, to string, mode uint32) error {
+	if clone(from, to) {
+		return os.Chmod(to, fs.FileMode(mode))
+	}
 	src, err := os.Open(from)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package jobdir
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -9,11 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -80,13 +83,26 @@ func (d *Copy) rescueStrays(c *entropy.Completion) {
 	for i, name := range strays {
 		to := filepath.Join(d.Workspace.Scratch(), aside, name)
 		if err := d.As.Do(func() error {
-			return cmp.Or(os.MkdirAll(filepath.Dir(to), 0o777), os.Rename(filepath.Join(d.Workspace.Path(), name), to))
+			return cmp.Or(os.MkdirAll(filepath.Dir(to), 0o777), move(filepath.Join(d.Workspace.Path(), name), to))
 		}); err != nil {
 			kept = "not kept: " + err.Error()
 		}
 		strays[i] = "../" + name
 	}
 	failForStrays(c, strays, kept)
+}
+
+// move renames a file or directory, or copies it if it is in a mounted input directory.
+func move(from, to string) error {
+	err := os.Rename(from, to)
+	switch info, statErr := os.Lstat(from); {
+	case !errors.Is(err, syscall.EXDEV) || statErr != nil:
+	case info.IsDir():
+		return os.CopyFS(to, os.DirFS(from))
+	case info.Mode().IsRegular():
+		return tree.CopyFile(from, to, uint32(info.Mode().Perm()))
+	}
+	return err
 }
 
 func failForStrays(c *entropy.Completion, strays []string, where string) {

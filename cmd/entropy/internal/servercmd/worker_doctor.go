@@ -20,7 +20,7 @@ import (
 
 const workerDoctorLong = `Check which limits this machine's worker enforces on jobs: memory, CPU, processes, file
 size, privileges, allowed commands, containers and GPUs. Each limit that is not enforced
-comes with advice.
+comes with advice. It also reports whether cached inputs are mounted or copied.
 
 The check starts a test process the same way as a job and has it exceed each limit. If no
 worker is running, it tests a worker started from this shell, which may behave differently
@@ -126,7 +126,7 @@ func examineLimits(data string, x *worker.Examination) []finding {
 		}
 		all = append(all, f)
 	}
-	all = append(all, filesFinding(l, t), rightsFinding(l, t))
+	all = append(all, filesFinding(l, t), rightsFinding(l, t), inputsFinding(t))
 	if t.Loose {
 		all = append(all,
 			finding{"what a job leaves", levelWarn,
@@ -184,6 +184,23 @@ func rightsFinding(l worker.Limits, t *supervisor.Trial) finding {
 		return finding{subject, levelOK, "jobs may use sudo and other setuid programs (--allow-sudo)", ""}
 	}
 	return finding{subject, levelWarn, "a job can use sudo and other setuid programs if its account is allowed to", ""}
+}
+
+// inputsFinding reports what a cached input costs each job, from the supervisor's test mount.
+func inputsFinding(t *supervisor.Trial) finding {
+	const subject, cost = "inputs", "each job copies its project once and its inputs twice, unless the file system has reflinks (XFS, Btrfs, APFS): "
+	switch t.Mounts {
+	case "shared":
+		return finding{subject, levelOK, "large inputs and projects are mounted from the cache, without a copy", ""}
+	case "private":
+		return finding{subject, levelWarn, "jobs with --checkpoint or in Docker copy their files, because the worker's mounts are private; other jobs copy nothing",
+			"remove Protect* and Private* settings from the worker's systemd unit"}
+	case "":
+		return finding{subject, levelWarn, cost + "the supervisor is of an earlier release",
+			"drain the worker, and resume it when its jobs have ended; an idle worker replaces its supervisor"}
+	}
+	return finding{subject, levelWarn, cost + t.MountError,
+		"if inputs are large, run the worker as a system service on Linux 5.19 or later, with its data on ext4, XFS or Btrfs"}
 }
 
 func commandsFinding(r *worker.Rules) finding {
