@@ -61,7 +61,10 @@ func freeAddresses(n int) (all []string, err error) {
 // slowFlushes is a command prefix that adds 10 ms to each disk flush of a command and its children.
 const slowFlushes = "strace -f --seccomp-bpf -qq -o /dev/null -e signal=none -e trace=fsync,fdatasync,syncfs -e inject=fsync,fdatasync,syncfs:delay_exit=10000"
 
-// entropyLab is a control plane and a worker with default settings.
+// asService gives a worker the privileges of the installed service. The path is relative to this package's directory.
+const asService = "../scripts/as-service"
+
+// entropyLab is a control plane and a worker with the settings of a new installation.
 type entropyLab struct {
 	servers
 	program string
@@ -78,7 +81,7 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	control, server, argv := filepath.Join(dir, "control"), at[0], []string{"env", "HOME=" + dir, l.program}
+	control, server, argv := filepath.Join(dir, "control"), at[0], []string{"env", "HOME=" + dir}
 	l.env = append(os.Environ(), "E="+l.program, "HOME="+dir, "ENTROPY_SERVER=http://"+server, "ENTROPY_TOKEN_FILE="+filepath.Join(control, "admin.token"))
 	if l.far {
 		argv = append(strings.Fields(slowFlushes), argv...)
@@ -89,12 +92,12 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 		server = l.link.Addr().String()
 	}
 	err = l.add(ctx, dir, "curl -fs $ENTROPY_SERVER/readyz",
-		slices.Concat(argv, []string{"control", "--data", control, "--listen", at[0], "--gossip-listen", at[1], "--nats-listen", at[2], "--no-discovery"})...)
+		slices.Concat(argv, []string{l.program, "control", "--data", control, "--listen", at[0], "--gossip-listen", at[1], "--nats-listen", at[2], "--no-discovery"})...)
 	if err != nil {
 		return err
 	}
 	return l.add(ctx, dir, "$E submit --wait --wait-timeout 20s -- true",
-		slices.Concat(argv, []string{"worker", "--data", filepath.Join(dir, "worker"), "--slots", strconv.Itoa(slots),
+		slices.Concat(argv, []string{asService, l.program, "worker", "--data", filepath.Join(dir, "worker"), "--slots", strconv.Itoa(slots),
 			"--server", "http://" + server, "--token-file", filepath.Join(control, "worker.token")})...)
 }
 
