@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -104,7 +106,11 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 		}
 	}
 	if spec.Setup != nil {
-		if plan.Setup, err = n.planSetup(ctx, a, &plan); err != nil {
+		plan.Setup, err = n.planSetup(ctx, a, &plan)
+		if errors.As(err, new(recipe.LimitError)) && n.exec.overlays() { // a refusal would only pass the job on to the next worker
+			return d.SavePlan(&workspace.Plan{Setup: &workspace.SetupPlan{Problem: err.Error(), Environment: n.environmentOf(a, nil)}})
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -142,8 +142,11 @@ func (n *Node) planSetup(ctx context.Context, a *entropy.Assignment, plan *works
 		return nil, err
 	}
 	key = append(key, strings.Join(build.Layout, "\n")...)
-	env := n.exec.root.Environment(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), key)
-	return &workspace.SetupPlan{Environment: env, Script: build.Script, Paths: files.paths, Packages: build.Packages}, nil
+	return &workspace.SetupPlan{Environment: n.environmentOf(a, key), Script: build.Script, Paths: files.paths, Packages: build.Packages}, nil
+}
+
+func (n *Node) environmentOf(a *entropy.Assignment, key []byte) workspace.Environment {
+	return n.exec.root.Environment(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), key)
 }
 
 // addAll adds the paths that a recipe and its build depend on.

@@ -74,7 +74,7 @@ type Hello struct {
 	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch
 
 	Packages bool `json:"packages,omitempty"` // it supports SetupPlan.Packages, and activates environments
-	Overlays bool `json:"overlays,omitempty"` // it mounts layers for containers and for jobs with checkpoints too
+	Overlays bool `json:"overlays,omitempty"` // it mounts layers for all kinds of jobs, and supports SetupPlan.Problem
 
 	Copies bool `json:"copies,omitempty"` // it restores and saves a batch job's copy of the submitter's directory
 	Locks  bool `json:"locks,omitempty"`  // it locks the shared directories of batch jobs

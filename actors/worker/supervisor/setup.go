@@ -101,6 +101,11 @@ func (r *run) setUp(c *entropy.Completion, log *workspace.Log) error {
 	if r.plan.Setup == nil {
 		return nil
 	}
+	if why := r.plan.Setup.Problem; why != "" {
+		c.Outcome, c.Reason, c.ExitCode, c.Message, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, new(1), cut(why), true
+		r.notef(log, "%s", c.Message)
+		return errSetupFailed
+	}
 	env, spec := r.plan.Setup.Environment, &r.item.Assignment.Spec
 	for !env.Use() {
 		turn, end := r.e.builds.begin(env, spec)

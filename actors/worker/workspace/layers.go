@@ -62,6 +62,8 @@ type SetupPlan struct {
 	Paths       []string    `json:"paths,omitempty"` // the files and directories of the layers that the script can see
 	// Packages means that the script installs packages of the project, and can therefore see all of the project's files.
 	Packages bool `json:"packages,omitempty"`
+	// Problem explains why no worker can build the environment. If it is set, the job fails permanently.
+	Problem string `json:"problem,omitempty"`
 }
 
 const planFile = "plan"

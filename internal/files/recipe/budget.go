@@ -33,12 +33,18 @@ func (b *Budget) Spend(steps int) bool {
 	return b.err == nil
 }
 
-// Err returns an error with CodeInvalid if a limit was exceeded.
+// LimitError means that a setup exceeds a limit, and would do so on every worker.
+type LimitError struct{ error }
+
+// Unwrap returns an error with CodeInvalid.
+func (e LimitError) Unwrap() error { return e.error }
+
+// Err returns a [LimitError] if a limit was exceeded.
 func (b *Budget) Err() error { return b.err }
 
 func (b *Budget) refuse(why error) {
 	if b.err == nil {
-		b.err = entropy.Errorf(entropy.CodeInvalid, "the setup cannot use %.200s: %v", b.File, why)
+		b.err = LimitError{entropy.Errorf(entropy.CodeInvalid, "the setup cannot use %.200s: %v", b.File, why)}
 	}
 }
 
