@@ -92,7 +92,8 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 		server = l.link.Addr().String()
 	}
 	err = l.add(ctx, dir, "curl -fs $ENTROPY_SERVER/readyz",
-		slices.Concat(argv, []string{l.program, "control", "--data", control, "--listen", at[0], "--gossip-listen", at[1], "--nats-listen", at[2], "--no-discovery"})...)
+		slices.Concat(argv, []string{l.program, "control", "--data", control, "--listen", at[0],
+			"--gossip-listen", at[1], "--nats-listen", at[2], "--no-discovery"})...)
 	if err != nil {
 		return err
 	}

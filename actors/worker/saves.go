@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -238,6 +240,8 @@ func (s *session) finishCheckpoint(r *result) {
 		passing := isTransient(err)
 		if entropy.ErrorCode(err) == entropy.CodeDiskFull {
 			passing, t.limit = false, diskFullRetryLimit
+		} else if errors.Is(err, jobfs.ErrTooMany) {
+			t.limit = 0
 		}
 		if err != nil && !s.retryUpload(t, r, "a checkpoint", err, passing) && s.ctx.Err() == nil {
 			s.noteLoss(r, "the last checkpoint was not saved", err)

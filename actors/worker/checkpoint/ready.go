@@ -20,6 +20,9 @@ func (d Dir) readyEntries() (names []string, err error) {
 	err = d.within(func(work *os.Root) error {
 		list, err := jobfs.ReadDir(work, readyDir)
 		if err != nil {
+			if info, statErr := work.Lstat(readyDir); statErr == nil && !info.IsDir() {
+				return fs.ErrNotExist
+			}
 			return err
 		}
 		at := make(map[string]time.Time, len(list))
@@ -36,7 +39,7 @@ func (d Dir) readyEntries() (names []string, err error) {
 		return nil
 	})
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // the job has not started, or its workspace was removed
+		return nil, nil // the job has not started or has replaced the directory, or its workspace was removed
 	}
 	return names, err
 }

@@ -62,7 +62,8 @@ func (rs rules) match(path string, dir bool) (git *rule) {
 
 // withFile returns rs extended by the rules in an ignore file, which need not exist.
 func (rs rules) withFile(file, base string) (rules, error) {
-	if info, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && info.Mode()&(fs.ModeDir|fs.ModeNamedPipe) != 0 {
+	if info, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
+		err == nil && info.Mode()&(fs.ModeDir|fs.ModeNamedPipe) != 0 {
 		return rs, nil
 	}
 	text, err := smallfile.Read(file)
