@@ -173,9 +173,13 @@ func (r *Runtime) podman(host string) (rootless bool, err error) {
 	var h struct {
 		Security          struct{ Rootless bool }
 		CgroupControllers []string
+		ServiceIsRemote   bool
 	}
 	if err := json.Unmarshal([]byte(host), &h); err != nil {
 		return false, fmt.Errorf("cannot parse podman's host information: %w", err)
+	}
+	if !h.Security.Rootless && !h.ServiceIsRemote && confinedRoot() { // podman info works, but no container would start
+		return false, errors.New("podman needs all of root's capabilities; set CapabilityBoundingSet=~ in the worker's systemd unit")
 	}
 	r.Lacks = ""
 	for _, c := range []string{"memory", "cpu", "pids"} {
@@ -184,6 +188,16 @@ func (r *Runtime) podman(host string) (rootless bool, err error) {
 		}
 	}
 	return h.Security.Rootless, nil
+}
+
+// confinedRoot reports whether this process is root without CAP_SETPCAP, as under the packaged unit.
+func confinedRoot() bool {
+	const setpcap = 1 << 8
+	status, _ := os.ReadFile("/proc/self/status") // only Linux has it
+	_, field, _ := strings.Cut(string(status), "\nCapBnd:")
+	var set uint64
+	_, err := fmt.Sscanf(field, "%x", &set)
+	return err == nil && os.Geteuid() == 0 && set&setpcap == 0
 }
 
 // Limit returns the flags that limit a container's memory (in bytes), its CPU share under contention (in

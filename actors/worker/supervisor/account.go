@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
@@ -66,19 +67,14 @@ func firstText(values ...string) string {
 
 type variable struct{ name, value string }
 
-// login returns the variables that every job gets, as in a login session. PATH, LANG and TZ come from the worker's
-// environment, so the operator controls them.
-func (a *account) login() []variable { return a.loginAt(localZone("/etc/localtime")) }
-
-// loginAt is like login, but takes the name of the machine's time zone as an argument.
-func (a *account) loginAt(zone string) []variable {
-	vars := []variable{{"PATH", firstText(os.Getenv("PATH"), DefaultPath)}, {"USER", a.name}, {"LOGNAME", a.name}, {"SHELL", a.shell}}
-	for _, v := range []variable{{"LANG", os.Getenv("LANG")}, {"TZ", firstText(os.Getenv("TZ"), zone)}} {
-		if v.value != "" {
-			vars = append(vars, v)
-		}
-	}
-	return vars
+// workerVariables returns the variables that every process gets from the worker's environment, so that the operator
+// controls them.
+func workerVariables() []jobenv.Variable {
+	return slices.DeleteFunc([]jobenv.Variable{
+		{Name: "PATH", Value: firstText(os.Getenv("PATH"), DefaultPath)},
+		{Name: "LANG", Value: os.Getenv("LANG")},
+		{Name: "TZ", Value: firstText(os.Getenv("TZ"), localZone("/etc/localtime"))},
+	}, func(v jobenv.Variable) bool { return v.Value == "" })
 }
 
 // localZone returns the machine's time zone name, such as Europe/Berlin, from the symlink /etc/localtime.

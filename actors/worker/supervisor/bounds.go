@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // bounds are the per-process limits that a run's first process starts with and its descendants inherit.
@@ -31,6 +32,7 @@ type warden struct {
 	other chan func() // runs functions on a thread with the opposite no_new_privs setting to the caller's; nil until needed
 	tame  bool        // the caller's thread has no_new_privs set
 	hard  bool        // this process can raise its hard limits again, so it can lower them for its children
+	umask int         // that of the launcher's next children
 
 	usual, now int // default and current oom_score_adj; if usual is 0, it is left alone
 }
@@ -47,7 +49,7 @@ const oomScoreFile = "/proc/self/oom_score_adj"
 // newLimiter sets up limit handling in the launcher process, which only starts jobs. It raises the launcher's own OOM
 // score above the worker's.
 func newLimiter() *warden {
-	w := &warden{hard: mayRaise()}
+	w := &warden{hard: mayRaise(), umask: syscall.Umask(0o077)}
 	b, err := os.ReadFile(oomScoreFile)
 	if now, nerr := strconv.Atoi(strings.TrimSpace(string(b))); err == nil && nerr == nil {
 		w.now = now
@@ -62,13 +64,19 @@ func (w *warden) start(wish *startRequest, fds []int) (r launcherReply) {
 	if c := wish.Attr.Sys.Credential; c == nil || int(c.Uid) == os.Geteuid() {
 		wish.Bounds.Processes = 0 // RLIMIT_NPROC is per user, so it would count the worker and its other jobs
 	}
-	wish.Inherits.adopt()
+	if in := wish.Inherits; in != nil {
+		in.adopt()
+		w.umask = in.Umask
+	}
 	w.setOOMScore(wish.Bounds.First)
 	if wish.Bounds.Tame && w.other == nil { // later jobs will need no_new_privs too, and switching threads costs as much as a start
 		w.other, w.tame = onOwnThread(func() {}), true
 		becomeTame()
 	}
-	w.within(wish.Bounds, func() { r = wish.forkExec(fds) })
+	w.within(wish.Bounds, func() {
+		syscall.Umask(w.umask) // a thread that has switched mount namespaces has its own
+		r = wish.forkExec(fds)
+	})
 	return r
 }
 
@@ -119,11 +127,11 @@ func onOwnThread(first func()) chan func() {
 // direct starts a process as the supervisor's own child. It applies no file size limit, because during the fork
 // that limit would also apply to the spool.
 func (p *parent) direct(w *startRequest) (pid int, err error) {
-	start := func() { pid, err = w.Same.ForkExec(w.Path, w.Argv, w.Attr) }
+	start := func() { pid, err = w.start() }
 	switch {
 	case w.Bounds.Tame:
 		p.warden.within(bounds{Tame: true}, start)
-	case !endsWithParent(w.Attr):
+	case !endsWithParent(w.Attr) && w.Namespace == 0:
 		start()
 	default:
 		p.children.onSpawner(start)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/retry"
@@ -27,6 +28,7 @@ type boxes struct {
 	state    string // the state directory
 	spool    string // label value for all containers of this worker
 	self     string // label value for the containers of this supervisor process
+	images   jobenv.Images
 
 	mu       sync.Mutex
 	runtimes []container.Runtime // the content of runtimesFile

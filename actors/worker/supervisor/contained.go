@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
@@ -22,7 +23,7 @@ var errClosing = errors.New("the supervisor is closing")
 const (
 	boxRoot = "/entropy/"
 	boxWork = boxRoot + "work"
-	boxTemp = boxRoot + "tmp" // its TMPDIR
+	boxTemp = jobenv.ContainerTemp // its TMPDIR
 )
 
 // box is the container of a run. The run's first process is the container runtime's client, such as "docker run".
@@ -34,7 +35,7 @@ type box struct {
 }
 
 // contain returns the runtime command that runs the job's image.
-func (r *run) contain() (program, error) {
+func (r *run) contain(job *jobenv.Environment) (program, error) {
 	a := &r.item.Assignment
 	rt := r.item.Runtime
 	if rt == nil {
@@ -47,9 +48,6 @@ func (r *run) contain() (program, error) {
 		Command: a.Spec.Command, Workdir: boxWork, IDFile: r.dir.Path() + "/container", Mounts: []container.Mount{{Source: r.dir.Scratch(), Target: boxWork}},
 		Labels: map[string]string{container.LabelAssignment: string(a.AssignmentID), container.LabelSpool: r.e.spool.ID(),
 			container.LabelSupervisor: r.e.containers.self}}
-	if r.item.As.UID != 0 {
-		spec.User = r.item.As.String()
-	}
 	if console := a.Spec.Console; console != nil {
 		spec.Input, spec.Terminal = true, console.TTY
 	}
@@ -57,11 +55,9 @@ func (r *run) contain() (program, error) {
 		spec.Workdir = cwd
 		spec.Mounts = append(spec.Mounts, container.Mount{Source: cwd, Target: cwd})
 	}
-	l := &r.item.Limits
-	spec.Flags = slices.Concat(r.item.GPUs.Flags, rt.Limit(l.Memory, int64(l.CPU), int64(l.Processes)))
 	vars := map[string]string{"TMPDIR": boxTemp}
 	spec.Mounts = append(spec.Mounts, container.Mount{Source: r.e.root.Temp(a.AssignmentID), Target: boxTemp})
-	for _, v := range r.variables(nil) {
+	for _, v := range r.variables(job, nil) {
 		name, value, _ := strings.Cut(v, "=")
 		if target, ok := boxDir(name); ok {
 			spec.Mounts = append(spec.Mounts, container.Mount{Source: value, Target: target, ReadOnly: name == "ENTROPY_INPUT_DIR"})
@@ -76,11 +72,28 @@ func (r *run) contain() (program, error) {
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		spec.Env = append(spec.Env, container.Variable{Name: name, Value: vars[name]})
 	}
+	if err := job.Contain(&spec, rt, r.dir.Path(), func() jobenv.Users { return r.imageUsers(&spec) }); err != nil {
+		return program{}, workerFault(err)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.box = &box{runtime: rt, spec: spec}
 	argv, env := rt.Run(&spec, os.Environ())
-	return program{rt.Program, argv, env}, nil
+	return program{path: rt.Program, argv: argv, env: env}, nil
+}
+
+// imageUsers returns the users of the run's image. It gives up when the run is stopped.
+func (r *run) imageUsers(spec *container.Run) jobenv.Users {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		select {
+		case <-r.halted:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return r.e.containers.images.Users(ctx, r.e.containers.client(r.item.Runtime), spec)
 }
 
 // boxDir returns the container path for one of Entropy's ENTROPY_*_DIR variables.

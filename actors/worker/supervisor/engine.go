@@ -22,7 +22,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -93,6 +95,9 @@ type Engine struct {
 	requests evacuation.Dir
 	init     initState
 
+	names    *userdb.DB
+	nameless atomic.Bool // the latest account could not be named, which was logged
+
 	builds    builds
 	noOverlay sync.Once // logs why overlays fail
 
@@ -103,10 +108,9 @@ type Engine struct {
 	bootID       string
 	jobs         string // parent of the jobs' workspaces; "" means the state directory
 	users        *runas.Pool
-	account      account       // the default account for jobs
-	login        []variable    // login variables for every job
-	zone         string        // the machine's time zone
-	shortageWait time.Duration // how long a run waits out a resource shortage
+	account      account           // the default account for jobs
+	login        []jobenv.Variable // see workerVariables
+	shortageWait time.Duration     // how long a run waits out a resource shortage
 
 	copying sync.Mutex
 	copied  bool // this executable has been copied for jobs to run; see ownFile
@@ -160,7 +164,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 	e.suspects, e.requests = openSuspects(state, e.bootID, log), evacuation.Dir(state)
 	e.parent = &parent{state: state, children: e.children, suspects: e.suspects, log: log}
 	e.account = e.children.findAccount()
-	e.login, e.zone = e.account.login(), localZone("/etc/localtime")
+	e.login, e.names = workerVariables(), userdb.New(state)
 	e.users = &runas.Pool{Taken: e.children.takenUsers}
 	if e.jobs, err = guards.Jobs(state); err != nil {
 		return nil, err
@@ -444,6 +448,7 @@ func (e *Engine) Close() error {
 	e.spares.clear()
 	e.root.Close()
 	e.users.Close()
+	e.names.Close()
 	if idle {
 		e.root.ForgetTemp()
 	}

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 )
 
 // File descriptors of the launcher's sockets to the supervisor.
@@ -70,6 +73,9 @@ func (w *startRequest) forkExec(fds []int) launcherReply {
 	if len(fds) == 0 { // the launcher had no free descriptors to receive them
 		return launcherReply{Errno: unix.EMFILE}
 	}
+	if last := len(fds) - 1; w.Namespace != 0 {
+		w.Namespace, fds = userdb.Namespace(fds[last]), fds[:last]
+	}
 	w.Attr.Files = w.Attr.Files[:0]
 	for _, fd := range fds {
 		w.Attr.Files = append(w.Attr.Files, uintptr(fd))
@@ -78,8 +84,20 @@ func (w *startRequest) forkExec(fds []int) launcherReply {
 		beginIn(w.Attr, fds[last])
 		w.Attr.Files = w.Attr.Files[:last]
 	}
-	pid, err := w.Same.ForkExec(w.Path, w.Argv, w.Attr)
+	pid, err := w.start()
 	return launcherReply{PID: pid, Errno: errnoOf(err)}
+}
+
+// start starts the process in its mount namespace. If it has one, the caller must be locked to its thread for good.
+func (w *startRequest) start() (pid int, err error) {
+	failed := w.Namespace.Within(func() error {
+		pid, err = w.Same.ForkExec(w.Path, w.Argv, w.Attr)
+		return nil
+	})
+	if failed != nil && !isShortage(failed) {
+		return 0, workerFault(failed)
+	}
+	return pid, cmp.Or(failed, err)
 }
 
 func errnoOf(err error) syscall.Errno {

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/rsh"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
@@ -80,12 +81,12 @@ func (r *run) guestCommand(what string) ([]string, error) {
 }
 
 // guest returns the command server that members other than 0 run instead of the job's command.
-func (r *run) guest() (program, error) {
+func (r *run) guest(job *jobenv.Environment) (program, error) {
 	argv, err := r.guestCommand(guest.Serve)
 	if err != nil {
 		return program{}, err
 	}
-	return program{argv[0], argv, append(r.environment(), Marker+"=1")}, nil
+	return program{path: argv[0], argv: argv, env: append(r.environ(job), Marker+"=1")}, nil
 }
 
 // slotsOf returns how many processes mpirun starts on a member: one per requested CPU, and at least one.

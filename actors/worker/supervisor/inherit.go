@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // Inheritance is the umask and the resource limits that jobs inherit from the agent.
@@ -16,6 +18,18 @@ type Inheritance struct {
 
 func (in *Inheritance) equal(other *Inheritance) bool {
 	return other != nil && in.Umask == other.Umask && slices.Equal(in.Limits, other.Limits)
+}
+
+// rlimits returns the limits by resource number, or nil if in is nil.
+func (in *Inheritance) rlimits() []unix.Rlimit {
+	if in == nil {
+		return nil
+	}
+	list := make([]unix.Rlimit, len(in.Limits))
+	for i, l := range in.Limits {
+		list[i] = unix.Rlimit{Cur: l.Soft, Max: l.Hard}
+	}
+	return list
 }
 
 // Limit is one resource limit; see getrlimit(2).

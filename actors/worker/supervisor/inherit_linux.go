@@ -97,12 +97,11 @@ func privileged() bool {
 	return err == nil && data[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0
 }
 
-// adopt applies the umask and limits to this process, so that its next children inherit them.
+// adopt applies the limits to this process, so that its next children inherit them.
 func (in *Inheritance) adopt() {
 	if in == nil {
 		return
 	}
-	unix.Umask(in.Umask)
 	for i, l := range in.Limits {
 		var now unix.Rlimit
 		if unix.Prlimit(0, i, &unix.Rlimit{Cur: l.Soft, Max: l.Hard}, nil) != nil && unix.Prlimit(0, i, nil, &now) == nil {

@@ -204,17 +204,16 @@ func orMax(n int64) string {
 func (g *cgroup) inherited() int64 { return g.number("memory.current") }
 
 // limit applies a run's limits to its cgroup, and returns the remaining ones, which must be set on its process.
-func (r *run) limit(b *slot) (bounds, error) {
-	l := &r.item.Limits
+func (r *run) limit(b *slot, l Limits) (bounds, error) {
 	if r.box != nil {
-		l = new(Limits) // the runtime's client also does work for other jobs; run.contain limits the container instead
+		l = Limits{} // the runtime's client also does work for other jobs; run.contain limits the container instead
 	}
-	if *l == (Limits{}) && (b.cgroup == nil || b.cgroup.has == (cgroupLimits{})) {
+	if l == (Limits{}) && (b.cgroup == nil || b.cgroup.has == (cgroupLimits{})) {
 		return bounds{}, nil
 	}
 	var by controllers
 	if b.cgroup != nil {
-		if *l != (Limits{}) {
+		if l != (Limits{}) {
 			by = r.e.groups.enableControllers()
 		}
 		want := l.forCgroup(by)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 )
 
 // line is a pipelined connection to the launcher process. The launcher answers each request before it reads the next.
@@ -52,10 +53,12 @@ type startRequest struct {
 	Same     exact.Run // the pinned program and directory
 	Bounds   bounds
 	Inherits *Inheritance // nil keeps the launcher's current umask and limits
+
+	Namespace userdb.Namespace
 }
 
 // header begins a request on the socket. A start request's file descriptors are attached to it, with the cgroup
-// directory last.
+// directory and then the mount namespace last.
 type header struct {
 	size int // size of the encoded start request that follows, in bytes
 	reap int // the PID to reap; 0 for a start request
@@ -155,6 +158,9 @@ func (l *line) send(r *request) error {
 	}
 	if group := beginsIn(r.start.Attr); group >= 0 {
 		fds = append(fds, group)
+	}
+	if w.Namespace != 0 {
+		fds = append(fds, int(w.Namespace))
 	}
 	return l.conn.send(l.message.Bytes(), fds)
 }

@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -153,6 +154,7 @@ func (r *run) main() {
 	if err != nil && !errors.Is(err, errSetupFailed) {
 		r.broken(&x.Completion, err)
 	}
+	r.e.names.Remove(string(x.Completion.AssignmentID))
 	r.unmountLayers(&x)
 	x.Checkpoint = r.item.Assignment.Spec.Checkpoint != nil && resumable(&x.Completion)
 	r.e.sealCheckpoint(&x)
@@ -301,7 +303,11 @@ func (r *run) execute(x *spool.Exit) error {
 
 // spawn starts the run's process, unless the run has already been stopped.
 func (r *run) spawn(b *slot) error {
-	p, err := r.program()
+	job := r.jobEnvironment()
+	p, err := r.program(job)
+	if err == nil {
+		p.namespace, err = r.nameAccount(job)
+	}
 	if err == nil {
 		err = r.offerCLI(p.env)
 	}
@@ -320,11 +326,11 @@ func (r *run) spawn(b *slot) error {
 	if err := r.console.connect(attr, b.out.w); err != nil {
 		return fmt.Errorf("attach the client: %w", err)
 	}
-	if err := r.setCredentials(attr); err != nil {
+	if err := r.setCredentials(attr, &job.Account); err != nil {
 		return workerFault(err)
 	}
 	r.batch.Connect(attr)
-	limits, err := r.limit(b)
+	limits, err := r.limit(b, Limits(job.Limits))
 	if err != nil {
 		return workerFault(err)
 	}
@@ -354,10 +360,11 @@ func (r *run) spawn(b *slot) error {
 type program struct {
 	path      string
 	argv, env []string
+	namespace userdb.Namespace
 }
 
 // program returns the job's command, or the runtime command that runs its image. Its errors are like those of [Check].
-func (r *run) program() (program, error) {
+func (r *run) program(job *jobenv.Environment) (program, error) {
 	spec := r.withEnvironment()
 	if spec.Cwd != "" {
 		if err := r.item.As.Do(func() error { return checkDir(spec.Cwd) }); err != nil {
@@ -365,23 +372,23 @@ func (r *run) program() (program, error) {
 		}
 	}
 	if r.item.Assignment.Guest() {
-		return r.guest()
+		return r.guest(job)
 	}
 	if spec.Image != "" {
-		return r.contain()
+		return r.contain(job)
 	}
 	if r.batch != nil {
-		argv, env, err := r.batch.Command(r.environment())
+		argv, env, err := r.batch.Command(r.environ(job))
 		if err != nil {
 			return program{}, workerFault(err)
 		}
-		return program{argv[0], argv, env}, nil
+		return program{path: argv[0], argv: argv, env: env}, nil
 	}
 	if p := r.item.Program; p != "" {
-		return program{p, spec.Command, r.environment()}, nil
+		return program{path: p, argv: spec.Command, env: r.environ(job)}, nil
 	}
 	path, err := r.findProgram(spec)
-	return program{path, spec.Command, r.environment()}, err
+	return program{path: path, argv: spec.Command, env: r.environ(job)}, err
 }
 
 // fork starts the process in the slot's cgroup. If the kernel refuses that, it disables cgroups for this and all
@@ -393,8 +400,8 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	same := r.item.Same
 	same.Names = r.temp
 	start := func() (pid int, err error) {
-		pid, r.launcher, err = r.e.parent.start(&startRequest{Path: p.path, Argv: p.argv, Attr: attr, Same: same, Bounds: limits, Inherits: r.item.Inherits},
-			&r.item.Assignment)
+		pid, r.launcher, err = r.e.parent.start(&startRequest{Path: p.path, Argv: p.argv, Attr: attr, Same: same, Bounds: limits,
+			Inherits: r.item.Inherits, Namespace: p.namespace}, &r.item.Assignment)
 		return pid, err
 	}
 	if b.cgroup == nil {
@@ -510,48 +517,5 @@ func (r *run) workdir() string {
 	}
 	return r.dir.Scratch()
 }
-
-// environment builds the job's environment from scratch, rather than inheriting the worker's.
-func (r *run) environment() []string {
-	spec := r.withEnvironment()
-	env := make([]string, 0, len(spec.Env)+16)
-	for _, v := range append([]variable{{"HOME", r.home()}, {"TMPDIR", r.temp}}, r.login()...) {
-		if _, own := spec.Env[v.name]; !own {
-			env = append(env, v.name+"="+v.value)
-		}
-	}
-	return r.batch.Environment(r.variables(env))
-}
-
-// variables appends the job's own variables and those that Entropy sets. Jobs in containers get them too.
-func (r *run) variables(env []string) []string {
-	a := &r.item.Assignment
-	for k, v := range r.withEnvironment().Env {
-		if !ownVariables[k] && !r.item.GPUs.Sets(k) {
-			env = append(env, k+"="+v)
-		}
-	}
-	env = append(r.projectDefaults(env), r.item.GPUs.Environ...)
-	env = append(append(env, r.members()...), r.launching()...)
-	if a.Spec.Checkpoint != nil {
-		env = append(env, envCheckpointDir+"="+checkpoint.At(r.dir.Path()).Job())
-	}
-	return append(env,
-		envProgress+"="+r.temp+"/"+progressFile,
-		"ENTROPY_JOB_ID="+string(a.JobID),
-		envAssignment+"="+string(a.AssignmentID),
-		envSpool+"="+r.e.spool.ID(),
-		fmt.Sprintf("ENTROPY_ATTEMPT=%d", a.Attempt),
-		"ENTROPY_INPUT_DIR="+r.dir.InputsOrEmpty(a.Spec.CountInputs()),
-		"ENTROPY_ARTIFACT_DIR="+r.dir.Artifacts())
-}
-
-// ownVariables lists the variables that a job cannot override. Some are used to identify its processes.
-var ownVariables = map[string]bool{"ENTROPY_JOB_ID": true, envAssignment: true, envSpool: true, "ENTROPY_ATTEMPT": true,
-	"ENTROPY_INPUT_DIR": true, "ENTROPY_ARTIFACT_DIR": true, envCheckpointDir: true, envProgress: true,
-	envRank: true, envMembers: true, envHosts: true, envHostFile: true, envPort: true, envAddress: true}
-
-// envCheckpointDir is set for jobs that save checkpoints; see package checkpoint.
-const envCheckpointDir = "ENTROPY_CHECKPOINT_DIR"
 
 func cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }

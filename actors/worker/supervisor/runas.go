@@ -129,8 +129,7 @@ func (r *run) lent() int {
 
 // setCredentials makes the process start under the run's account. It also gives that account ownership of the standard
 // streams, so that the job can reopen /dev/stderr and its terminal by name.
-func (r *run) setCredentials(attr *syscall.ProcAttr) error {
-	as := &r.item.As
+func (r *run) setCredentials(attr *syscall.ProcAttr, as *runas.Account) error {
 	if as.UID == 0 || r.box != nil {
 		return nil
 	}
@@ -159,21 +158,6 @@ func (r *run) noteReader(x *spool.Exit) {
 			x.Files[i].Theirs, x.Reader = true, r.item.As
 		}
 	}
-}
-
-// login returns the login variables of the run's account.
-func (r *run) login() []variable {
-	as := &r.item.As
-	if as.UID == 0 {
-		return r.e.login
-	}
-	own := account{name: as.Name, shell: as.Shell}
-	own.fixShell()
-	vars := own.loginAt(r.e.zone)
-	if a := &r.item.Assignment; as.Allotted && a.Spec.Image == "" && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
-		vars = append(vars, variable{"XDG_CACHE_HOME", as.Home + "/.cache"})
-	}
-	return vars
 }
 
 // homes returns the candidates for the run's HOME, best first.

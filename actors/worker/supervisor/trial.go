@@ -38,6 +38,8 @@ type Trial struct {
 	Mounts     string `json:"mounts,omitempty"`
 	MountError string `json:"mount_error,omitempty"`
 
+	Nameless string `json:"nameless,omitempty"` // why the accounts that the worker creates have no names; "" if they do
+
 	Told json.RawMessage `json:"told,omitempty"` // the settings that the agent last sent with Client.Tell
 }
 
@@ -75,7 +77,7 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 	}()
 	r := &run{e: e, meter: new(meter.Meter), item: StartItem{Assignment: entropy.Assignment{JobID: "trial", AssignmentID: entropy.AssignmentID(entropy.NewID())},
 		Limits: Limits{Memory: trialMemory, CPU: entropy.Unit / 2, FileSize: trialFileSize, Tame: true}}}
-	limits, err := r.limit(b)
+	limits, err := r.limit(b, r.item.Limits)
 	if err != nil {
 		return t, err
 	}
@@ -93,6 +95,9 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 	t.Tame, t.Loose = tame(), e.children.adopt == nil && b.cgroup == nil
 	t.Lack, t.Why = e.slots.lacks()
 	t.Mounts, t.MountError = e.tryMount()
+	if err := e.names.Check(); err != nil {
+		t.Nameless = err.Error()
+	}
 	if told := e.told.Load(); told != nil {
 		t.Told = *told
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy/actors/worker"
@@ -31,6 +32,16 @@ func examineHost(dir string) (out []finding) {
 			"set RemoveIPC=no in /etc/systemd/logind.conf and restart systemd-logind, or for each user run: sudo loginctl enable-linger USER"})
 	}
 	return out
+}
+
+// examineNames warns if the worker in dir creates accounts, and cannot name them for the given reason.
+func examineNames(dir, reason string) []finding {
+	g, _ := guards.Read(filepath.Join(dir, "worker-state")) // without the file, jobs run under the worker's account
+	if reason == "" || !slices.Contains([]string{worker.RunAsJob, worker.RunAsSubmitter, worker.RunAsUserAccount}, g.Now) {
+		return nil
+	}
+	return []finding{{"account names", levelWarn, "jobs cannot look up their accounts, so whoami, ssh and Apptainer fail: " + reason,
+		"give the worker CAP_SYS_ADMIN and CAP_SYS_CHROOT, as the packaged unit does, or name an existing account with --run-as"}}
 }
 
 // removesIPC reports whether logind's RemoveIPC setting is on. It queries logind, because the default differs between

@@ -48,6 +48,7 @@ func workerDoctorCommand(a *cli.App) *cobra.Command {
 			all = append(all, finding{"supervisor", levelWarn, "its jobs run under the supervisor of an earlier release, so a shutdown can fail them for good",
 				"drain the worker, and resume it when its jobs have ended; an idle worker replaces its supervisor"})
 		}
+		all = append(all, examineNames(data, x.Trial.Nameless)...)
 		if !x.Running {
 			if u, ok := systemd.Own(a.Env).UnitOf(data); ok {
 				all[0].Advice = "start its service with: " + u.Manager.Advice("systemctl", "start", u.Name)

@@ -1,0 +1,118 @@
+package userdb
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+const threadNamespace = "/proc/thread-self/ns/mnt"
+
+// hostNamespace is the mount namespace that this process started in; nil until it is needed.
+var hostNamespace atomic.Pointer[os.File]
+
+// host returns the namespace that this process started in. The calling thread must be in it.
+func host() (Namespace, error) {
+	if hostNamespace.Load() == nil {
+		f, err := os.Open(threadNamespace)
+		if err != nil {
+			return 0, err
+		}
+		hostNamespace.CompareAndSwap(nil, f)
+	}
+	return Namespace(hostNamespace.Load().Fd()), nil
+}
+
+// Within calls f in the namespace. Unless that is 0, the caller must stay locked to its thread for good: afterwards, the
+// thread has its own umask, and its working directory is the root.
+func (n Namespace) Within(f func() error) error {
+	if n == 0 {
+		return f()
+	}
+	back, err := host()
+	if err == nil {
+		err = cmp.Or(unix.Unshare(unix.CLONE_FS), unix.Setns(int(n), unix.CLONE_NEWNS))
+	}
+	if err != nil {
+		return fmt.Errorf("enter a mount namespace: %w", err)
+	}
+	defer func() {
+		if err := unix.Setns(int(back), unix.CLONE_NEWNS); err != nil {
+			panic(fmt.Errorf("return to the host's mount namespace: %w", err)) // later jobs would start in the wrong one
+		}
+	}()
+	return f()
+}
+
+// withinHost calls f in the host's namespace, and returns there even if f leaves it.
+func withinHost(f func() error) error {
+	n, err := host()
+	if err != nil {
+		return err
+	}
+	return n.Within(f)
+}
+
+// probe checks that the calling thread can switch namespaces. After an error, the thread must not be used.
+func probe() error {
+	before, err := os.Stat("/")
+	if err != nil {
+		return err
+	}
+	return withinHost(func() error {
+		if after, err := os.Stat("/"); err != nil || os.SameFile(before, after) {
+			return err
+		}
+		return errors.New("jobs would leave the worker's chroot")
+	})
+}
+
+// sysctlLimit reports the failure of a call that a sysctl limits. It hides the errno, which would look like a passing
+// shortage of disk space or descriptors, so that no job waits for it to end.
+func sysctlLimit(action string, err error) error { return errors.New(action + ": " + err.Error()) }
+
+// view is a mount namespace for jobs. It receives mounts from the host, but passes none back.
+type view struct {
+	fd      Namespace
+	mounted [2]*os.File // the table files that cover Files
+	users   int
+}
+
+// newView copies the host's namespace. It has the requirements of [Namespace.Within].
+func newView() (*view, error) {
+	n := new(view)
+	return n, withinHost(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+			return sysctlLimit("create a mount namespace", err)
+		}
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+			return fmt.Errorf("separate the jobs' mounts from the host's: %w", err)
+		}
+		// The C library would accept nscd's answer that the account does not exist.
+		if err := unix.Mount("entropy", "/var/run/nscd", "tmpfs", unix.MS_RDONLY, ""); err != nil && err != unix.ENOENT {
+			return fmt.Errorf("hide nscd: %w", err)
+		}
+		fd, err := unix.Open(threadNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		n.fd = Namespace(fd)
+		return err
+	})
+}
+
+// mount covers Files[i] with a table's current file. It has the requirements of [Namespace.Within].
+func (n *view) mount(i int, t *table) error {
+	return n.fd.Within(func() error {
+		if n.mounted[i] != nil {
+			_ = unix.Unmount(t.host, unix.MNT_DETACH) // the kernel has done so if the host's file was replaced
+			n.mounted[i] = nil
+		}
+		if err := unix.Mount(t.path, t.host, "", unix.MS_BIND, ""); err != nil {
+			return fmt.Errorf("mount a copy of %s: %w", t.host, err)
+		}
+		n.mounted[i] = t.file
+		return nil
+	})
+}

@@ -1,0 +1,92 @@
+package supervisor
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
+)
+
+// jobEnvironment describes the environment that the run's process or container starts in.
+func (r *run) jobEnvironment() *jobenv.Environment {
+	it := &r.item
+	job := &jobenv.Environment{Account: it.As, Unlisted: it.As.Own || it.As.Allotted, ManagedHome: it.As.Allotted,
+		Limits: jobenv.Limits(it.Limits), Rlimits: it.Inherits.rlimits(), Devices: it.GPUs}
+	user := r.e.account
+	if it.As.UID != 0 {
+		user = account{name: it.As.Name, shell: it.As.Shell}
+		user.fixShell()
+	}
+	job.Account.Name, job.Account.Shell, job.Account.Home = user.name, user.shell, r.home()
+	return job
+}
+
+// nameAccount lets the run's processes look up an account that the worker created, and returns the mount namespace
+// to start them in. If the worker cannot mount, the job runs without a name.
+func (r *run) nameAccount(job *jobenv.Environment) (userdb.Namespace, error) {
+	if !job.Unlisted || r.box != nil {
+		return 0, nil
+	}
+	listed := job.Account
+	if job.ManagedHome {
+		listed.Home = r.item.As.Home // all of the account's jobs share the entry, and a guest has another HOME
+	}
+	namespace, err := r.e.names.Add(string(r.item.Assignment.AssignmentID), &listed)
+	if isShortage(err) {
+		return 0, workerFault(err)
+	}
+	if was := r.e.nameless.Swap(err != nil); err != nil && !was {
+		r.e.log.Warn("job accounts have no names, so programs such as ssh and Apptainer fail; run entropy worker doctor", slog.Any("error", err))
+	}
+	return namespace, nil
+}
+
+// environ builds a process's variables from scratch, rather than inheriting the worker's.
+func (r *run) environ(job *jobenv.Environment) []string {
+	spec := r.withEnvironment()
+	env := make([]string, 0, len(spec.Env)+16)
+	paths := []jobenv.Variable{{Name: "TMPDIR", Value: r.temp}, {Name: "SHELL", Value: job.Account.Shell}}
+	if a := &r.item.Assignment; job.ManagedHome && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
+		paths = append(paths, jobenv.Variable{Name: "XDG_CACHE_HOME", Value: r.item.As.Home + "/.cache"})
+	}
+	for _, v := range slices.Concat(jobenv.Login(&job.Account), paths, r.e.login) {
+		if _, own := spec.Env[v.Name]; !own {
+			env = append(env, v.Name+"="+v.Value)
+		}
+	}
+	return r.batch.Environment(r.variables(job, env))
+}
+
+// variables appends the job's own variables and those that Entropy sets. Jobs in containers get them too.
+func (r *run) variables(job *jobenv.Environment, env []string) []string {
+	a := &r.item.Assignment
+	for k, v := range r.withEnvironment().Env {
+		if !ownVariables[k] && !job.Devices.Sets(k) {
+			env = append(env, k+"="+v)
+		}
+	}
+	env = append(r.projectDefaults(env), job.Devices.Environ...)
+	env = append(append(env, r.members()...), r.launching()...)
+	if a.Spec.Checkpoint != nil {
+		env = append(env, envCheckpointDir+"="+checkpoint.At(r.dir.Path()).Job())
+	}
+	return append(env,
+		envProgress+"="+r.temp+"/"+progressFile,
+		"ENTROPY_JOB_ID="+string(a.JobID),
+		envAssignment+"="+string(a.AssignmentID),
+		envSpool+"="+r.e.spool.ID(),
+		fmt.Sprintf("ENTROPY_ATTEMPT=%d", a.Attempt),
+		"ENTROPY_INPUT_DIR="+r.dir.InputsOrEmpty(a.Spec.CountInputs()),
+		"ENTROPY_ARTIFACT_DIR="+r.dir.Artifacts())
+}
+
+// ownVariables lists the variables that a job cannot override. Some are used to identify its processes.
+var ownVariables = map[string]bool{"ENTROPY_JOB_ID": true, envAssignment: true, envSpool: true, "ENTROPY_ATTEMPT": true,
+	"ENTROPY_INPUT_DIR": true, "ENTROPY_ARTIFACT_DIR": true, envCheckpointDir: true, envProgress: true,
+	envRank: true, envMembers: true, envHosts: true, envHostFile: true, envPort: true, envAddress: true}
+
+// envCheckpointDir is set for jobs that save checkpoints; see package checkpoint.
+const envCheckpointDir = "ENTROPY_CHECKPOINT_DIR"
