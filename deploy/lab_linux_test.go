@@ -37,7 +37,7 @@ type machine struct {
 func newLab(t *testing.T, kind string) *lab {
 	testenv.Root(t, "boot machines")
 	testenv.Program(t, "mmdebstrap")
-	testenv.Program(t, map[string]string{"container": "systemd-nspawn", "guest": "qemu-system-x86_64"}[kind])
+	testenv.Program(t, map[string]string{"container": "systemd-nspawn", "node": "systemd-nspawn", "guest": "qemu-system-x86_64"}[kind])
 	t.Parallel()
 	l := &lab{t, t.TempDir(), kind}
 	t.Cleanup(func() {
@@ -114,7 +114,7 @@ func (m machine) expect(success bool, script string, patterns []string) string {
 // until repeats a script until it succeeds.
 func (m machine) until(script string) {
 	m.t.Helper()
-	limit := await.Within(map[string]time.Duration{"container": 30 * time.Second, "guest": 4 * time.Minute}[m.kind])
+	limit := await.Within(map[string]time.Duration{"container": 30 * time.Second, "node": time.Minute, "guest": 4 * time.Minute}[m.kind])
 	m.run(fmt.Sprintf("until (%s) >/tmp/until 2>&1; do [ $SECONDS -lt %.0f ] || { cat /tmp/until; exit 1; }; sleep 0.5; done", script, limit.Seconds()))
 }
 
