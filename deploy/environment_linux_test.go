@@ -99,7 +99,8 @@ func cachedInputsAreNotCopied(m machine) {
 
 func filesOutlastAReboot(m machine) {
 	model := m.find(m.run(asAlice+`entropy run -- sh -ec 'mkdir -p ~/.cache; echo weights >~/.cache/model; echo ~/.cache/model'`), `(/\S+/model)`)
-	m.run(asAlice + `entropy submit --name long -- sh -ec 'echo step >>/scratch/log; [ $(wc -l </scratch/log) = 2 ] || exec sleep 9999'`)
+	// With --checkpoint, the shutdown stops the job at once instead of waiting for its end.
+	m.run(asAlice + `entropy submit --name long --checkpoint -- sh -ec 'echo step >>/scratch/log; [ $(wc -l </scratch/log) = 2 ] || exec sleep 9999'`)
 	m.until("test -s /scratch/log")
 	m.do("off")
 	m.do("boot")

@@ -131,7 +131,7 @@ func (p *parent) direct(w *startRequest) (pid int, err error) {
 	switch {
 	case w.Bounds.Tame:
 		p.warden.within(bounds{Tame: true}, start)
-	case !endsWithParent(w.Attr) && w.Namespace == 0:
+	case !endsWithParent(w.Attr) && w.Attr.Sys.Credential == nil:
 		start()
 	default:
 		p.children.onSpawner(start)

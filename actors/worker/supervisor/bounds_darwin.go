@@ -9,6 +9,8 @@ import (
 
 func becomeTame() {}
 
+func dropInheritable() {}
+
 func (*warden) bind(*bounds) (undo func()) { return func() {} }
 
 func mayRaise() bool { return false }

@@ -13,6 +13,16 @@ import (
 // becomeTame sets no_new_privs on this thread, so that the programs it starts cannot gain privileges.
 func becomeTame() { _ = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) }
 
+// dropInheritable empties this thread's inheritable capabilities, the only set that survives a change of user.
+func dropInheritable() {
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var data [2]unix.CapUserData
+	if unix.Capget(&header, &data[0]) == nil && data[0].Inheritable|data[1].Inheritable != 0 {
+		data[0].Inheritable, data[1].Inheritable = 0, 0
+		_ = unix.Capset(&header, &data[0]) // dropping is always allowed
+	}
+}
+
 // bind lowers this process's rlimits for its next child to inherit, and returns a function that restores them.
 func (w *warden) bind(b *bounds) (undo func()) {
 	var was [3]unix.Rlimit

@@ -88,8 +88,11 @@ func (w *startRequest) forkExec(fds []int) launcherReply {
 	return launcherReply{PID: pid, Errno: errnoOf(err)}
 }
 
-// start starts the process in its mount namespace. If it has one, the caller must be locked to its thread for good.
+// start starts the process in its mount namespace. For another account, the caller must be locked to its thread for good.
 func (w *startRequest) start() (pid int, err error) {
+	if w.Attr.Sys.Credential != nil {
+		dropInheritable()
+	}
 	failed := w.Namespace.Within(func() error {
 		pid, err = w.Same.ForkExec(w.Path, w.Argv, w.Attr)
 		return nil
