@@ -38,11 +38,11 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 // is called between two claims, so no assignment is about to start.
 func (s *session) gainFeatures(ctx context.Context) bool {
 	r := s.n.exec
-	if s.n.slots.used() > 0 || s.n.supervisorHello().Locks {
+	if s.n.slots.used() > 0 || s.n.supervisorHello().Homes {
 		return false
 	}
 	c, err := r.connected(ctx)
-	if err != nil || !c.Hello().Locks && c.Shutdown(ctx) != nil {
+	if err != nil || !c.Hello().Homes && c.Shutdown(ctx) != nil {
 		return false
 	}
 	if _, err := r.connected(ctx); err != nil {
