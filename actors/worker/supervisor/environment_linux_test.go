@@ -36,7 +36,7 @@ func TestContainedEnvironment(t *testing.T) {
 		it.Limits, it.Inherits, it.As.Groups = Limits{Memory: 256 << 20, FileSize: 1e6}, inheritanceOf(os.Getpid()), []int{4444}
 		x := run1(t, e, it)
 		for _, want := range []string{`job\d+:x:.*:/entropy/tmp:`, `/dev/shm .*size=262144k`, `Max file size +1000000 `, `Groups:.*4444`} {
-			if got := output(t, e, "a"); !regexp.MustCompile(want).MatchString(got) {
+			if got := logOf(t, e, "a", "stdout"); !regexp.MustCompile(want).MatchString(got) {
 				t.Fatalf("no %s: %+v\n%s", want, x.Completion, got)
 			}
 		}

@@ -107,6 +107,7 @@ func (e *Environment) rlimitFlags(rt *container.Runtime) (flags []string) {
 	operator := arguments(rt, "--ulimit")
 	for name, l := range map[string]unix.Rlimit{
 		"nofile": files, "core": core, "fsize": size, "memlock": e.Rlimits[unix.RLIMIT_MEMLOCK], "stack": e.Rlimits[unix.RLIMIT_STACK],
+		"nproc": withinPIDs(e.Rlimits[unix.RLIMIT_NPROC]), // with any --ulimit, podman ignores default_ulimits, and may ask for more than it can get
 	} {
 		if !slices.ContainsFunc(operator, func(v string) bool { return v == "host" || strings.Contains(v, name+"=") }) {
 			flags = append(flags, fmt.Sprintf("--ulimit=%s=%d:%d", name, int64(l.Cur), int64(l.Max))) // infinity becomes -1
@@ -114,6 +115,15 @@ func (e *Environment) rlimitFlags(rt *container.Runtime) (flags []string) {
 	}
 	slices.Sort(flags)
 	return flags
+}
+
+// withinPIDs caps a process limit at the number of PIDs. Podman lowers its own limit to that, and cannot always raise it again.
+func withinPIDs(l unix.Rlimit) unix.Rlimit {
+	text, _ := os.ReadFile("/proc/sys/kernel/pid_max") // if this fails, so does the parsing
+	if most, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
+		l.Cur, l.Max = min(l.Cur, most), min(l.Max, most)
+	}
+	return l
 }
 
 // arguments returns the values that the operator has given to the named flags.
