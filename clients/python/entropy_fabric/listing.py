@@ -89,6 +89,8 @@ class Listing:
         self._links = {"": links} if isinstance(links, str) else {posixpath.normpath(k) if k else "": v for k, v in (links or {}).items()}
         self._undecided: list[str] = []
         self._ignored: list[str] = []
+        self._hidden: list[str] = []
+        self._home = os.path.realpath(os.path.expanduser("~"))
         if set(self._links.values()) - {"ship", "keep"}:
             raise _invalid(f"invalid choice for links: {links!r}", 'use "ship", "keep" or {path: choice}')
         self._root = os.path.realpath(self.local)
@@ -101,6 +103,9 @@ class Listing:
             raise _invalid(f"{e.filename or directory} cannot be read: {e.strerror or e}", "specify a readable local directory") from None
         if self._ignored:
             _note_ignored(self.local, _some(self._ignored))
+        if self._hidden:
+            log.warning("the hidden entries of your home directory are not shipped: %s; to ship one, add !PATH to .entropyignore",
+                        _some(self._hidden))
         if submodules:
             log.warning("uninitialized submodules are shipped empty: %s; run git submodule update --init --recursive if the job needs them",
                         _some(submodules))
@@ -148,6 +153,9 @@ class Listing:
             if not rule.negated and d.name != "__pycache__":
                 self._ignored.append(name)
             return not rule.negated
+        if at.local == self._home and d.name.startswith("."):  # such as .ssh
+            self._hidden.append(name)
+            return True
         if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):
             log.warning(
                 "%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name

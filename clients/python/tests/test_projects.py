@@ -71,6 +71,13 @@ class TestProjects(unittest.TestCase):
         other = lab.entropy("submit", "--hold", "--project", str(self.project), "--links", "ship", "--", "true").strip()
         self.assertEqual(job.refresh().info["spec"]["project"], json.loads(lab.entropy("job", other, "-o", "json"))["spec"]["project"])
 
+    def test_a_home_directory_keeps_its_hidden_entries(self) -> None:
+        self.write({".ssh/key": "", ".entropyignore": "!.wanted", ".wanted": "", "code/.env": ""})
+        with mock.patch.dict(os.environ, HOME=str(self.project)), self.assertLogs("entropy_fabric", "WARNING") as logs:
+            job = client.submit(["find", ".", "-type", "f"], project=self.project)
+        self.assertIn(".ssh", logs.output[0])
+        self.assertEqual(sorted(job.result(PATIENCE).split()), ["./.wanted", "./code/.env"])
+
     def test_entropyignore_outranks_git(self) -> None:
         self.write(
             {

@@ -40,6 +40,8 @@ type Options struct {
 	NoIgnoreFiles bool
 	// Omit holds the paths of files to exclude. A directory that contains only such files is excluded too.
 	Omit map[string]bool
+	// Fetched lists the files that came from earlier jobs, for a warning if they are ignored.
+	Fetched []string
 
 	limit int // overrides the maximum number of entries, for tests
 }
@@ -116,6 +118,7 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	w := &walker{Snapshot: s, ctx: ctx, options: o, project: project, chosen: map[string]bool{}}
 	top := place{local: root, root: root}
 	if project && !o.NoIgnoreFiles {
+		w.omissions = newOmissions()
 		if top.rules, w.prefix, err = inheritedRules(root); err != nil {
 			return nil, err
 		}
@@ -125,7 +128,9 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	}
 	w.noteLFSPointers()
 	w.noteEmptySubmodules()
-	return w.Snapshot, w.checkLinks()
+	err = w.checkLinks()
+	w.noteOmissions()
+	return w.Snapshot, err
 }
 
 // Entries returns the snapshot's entries. File hashes are set by Hash. The caller may change modes before calling Tree.

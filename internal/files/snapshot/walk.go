@@ -21,6 +21,7 @@ import (
 // walker lists a directory. It opens only the files that decide what is ignored, .gitmodules, and possible Git LFS pointers.
 type walker struct {
 	*Snapshot
+	omissions
 	ctx     context.Context
 	options Options
 	project bool   // false for an input directory, from which nothing is excluded
@@ -103,17 +104,24 @@ func isDir(local string) bool {
 
 // excluded reports whether a file or directory is excluded from a project. Unlike in Git, a symlink to a directory
 // counts as a directory, because a rule such as "data/" is meant to exclude a linked data set too. Installed Python
-// environments and .git are excluded unless an .entropyignore re-includes them.
+// environments, .git and the hidden entries of the home directory are excluded unless an .entropyignore re-includes them.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
 		if !r.negated {
 			if w.Ignored++; len(w.FirstIgnored) < 3 {
 				w.FirstIgnored = append(w.FirstIgnored, name)
 			}
+			if !r.own {
+				w.gitIgnored[name] = at.rules
+			}
 		}
 		return !r.negated
 	}
 	if path.Base(name) == ".git" || strings.HasPrefix(path.Base(name), slurm.LockPrefix) {
+		return true
+	}
+	if at.local == w.home && strings.HasPrefix(path.Base(name), ".") { // such as .ssh
+		w.hidden = append(w.hidden, name)
 		return true
 	}
 	if dir && (exists(filepath.Join(local, "pyvenv.cfg")) || exists(filepath.Join(local, "conda-meta"))) {

@@ -1,0 +1,70 @@
+package snapshot
+
+import (
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+// omissions records what a project leaves out although its user may expect it.
+type omissions struct {
+	home       string           // the user's home directory, with symlinks resolved; "" if it is unknown
+	hidden     []string         // its entries that start with a dot
+	gitIgnored map[string]rules // the paths that only Git's rules exclude, and the rules in effect there
+}
+
+func newOmissions() omissions {
+	o := omissions{gitIgnored: map[string]rules{}}
+	if home, err := os.UserHomeDir(); err == nil {
+		o.home, _ = filepath.EvalSymlinks(home) // a missing directory is in no project
+	}
+	return o
+}
+
+// noteOmissions warns of the hidden entries of a home directory, and of ignored files that Git tracks or that were fetched.
+func (w *walker) noteOmissions() {
+	if len(w.hidden) > 0 {
+		w.Notes = append(w.Notes, "the hidden entries of your home directory are not shipped: "+human.Some(w.hidden, 3)+includeHint)
+	}
+	if len(w.gitIgnored) == 0 {
+		return
+	}
+	if names := w.ignoredAmong(w.trackedFiles()); len(names) > 0 {
+		w.Notes = append(w.Notes, "warning: files that Git tracks are ignored, and not shipped: "+human.Some(names, 3)+includeHint)
+	}
+	if names := w.ignoredAmong(w.options.Fetched); len(names) > 0 {
+		w.Notes = append(w.Notes, "warning: results of earlier jobs are ignored, so the job starts without them: "+human.Some(names, 3)+includeHint)
+	}
+}
+
+const includeHint = "; to ship one, add !PATH to .entropyignore"
+
+// trackedFiles returns the project's files in Git's index. It returns none without Git or outside a checkout.
+func (w *walker) trackedFiles() []string {
+	git := exec.CommandContext(w.ctx, "git", "-c", "core.fsmonitor=", "ls-files", "-z", "--recurse-submodules") // fsmonitor would run a program
+	git.Dir = w.Dir
+	out, _ := git.Output()
+	return strings.FieldsFunc(string(out), func(c rune) bool { return c == 0 })
+}
+
+// ignoredAmong returns the files or directories by which Git's rules exclude any of the given files. Files that no longer
+// exist, or that an .entropyignore excludes, do not count.
+func (w *walker) ignoredAmong(files []string) (names []string) {
+	seen := map[string]bool{}
+	for _, file := range files {
+		for name := file; name != "." && name != "/" && !seen[name]; name = path.Dir(name) {
+			rules, ignored := w.gitIgnored[name]
+			if !ignored {
+				continue
+			}
+			if r := rules.match(w.prefix+file, false); (r == nil || !r.own || r.negated) && exists(filepath.Join(w.Dir, file)) {
+				seen[name], names = true, append(names, name)
+			}
+		}
+	}
+	return names
+}
