@@ -49,7 +49,7 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 		}
 	}
 	entries := withoutUndone(ctx, a, dir, jobs, merged, slices.Concat(state.Entries, losers, merged.Members))
-	return fetchEntries(ctx, store, cli.JobRef(j), dir, entries, losers)
+	return fetchEntries(ctx, store, j, dir, entries, losers)
 }
 
 // withoutUndone drops the entries that the user fetched earlier and has since changed or deleted, so that this fetch
@@ -78,17 +78,24 @@ func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.
 }
 
 // fetchEntries writes entries to dir. It overwrites a local file only if the job's version was derived from the local
-// content, or if the local content is among losers, the versions that lost a write conflict. Otherwise the job's
-// version is saved under slurm-NUMBER.files.
-func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entries, losers []shipped.Entry) error {
+// content, if the local content is among losers, the versions that lost a write conflict, or if it is the unedited result
+// of a job that had ended when j was submitted. Otherwise the job's version is saved under slurm-NUMBER.files.
+func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir string, entries, losers []shipped.Entry) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	a := store.a
+	a, ref := store.a, cli.JobRef(j)
 	record, err := readFetchRecord(dir)
 	var files, others, placed []shipped.Entry
-	var aside, kept []string
+	var aside, kept, replaced []string
 	taken := map[string]bool{}
+	rerun := func(e, local *shipped.Entry) bool {
+		earlier := record.earlierResult(local, slices.MinFunc([]time.Time{j.CreatedAt, e.At}, time.Time.Compare))
+		if earlier != "" {
+			replaced = append(replaced, e.Path+" (job "+earlier+")")
+		}
+		return earlier != ""
+	}
 	for _, e := range entries {
 		local := localEntry(ctx, dir, e.Path)
 		switch {
@@ -98,7 +105,7 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
 			placed = append(placed, e)
 		case e.Kind == tree.Link && !staysInside(&e): // skip a link that points outside dir; the job's notes mention it
-		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local)):
+		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local) || rerun(&e, local)):
 			if placed = append(placed, e); e.Kind == tree.File {
 				files = append(files, e)
 			} else {
@@ -116,6 +123,9 @@ func fetchEntries(ctx context.Context, store batchStore, ref, dir string, entrie
 	if len(kept) > 0 {
 		a.Notef("warning: job %s or its chain deleted %s; a fetch deletes nothing, so remove your copies before another job uses them",
 			ref, cli.Printable(human.Some(kept, 5)))
+	}
+	if len(replaced) > 0 {
+		a.Notef("replacing earlier results: %s; to get them again, use entropy slurm fetch -O DIR JOB", cli.Printable(human.Some(replaced, 5)))
 	}
 	if len(aside) > 0 {
 		a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; see %s",

@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -27,6 +29,7 @@ type fetchRecord struct {
 	id        string             // inode and creation time of the directory now at dir
 	followed  map[string]string  // maps a write's mark to the mark of the last fetched write that was based on it
 	entries   map[string]fetched // by mark
+	latest    map[string]fetched // by path
 	local     map[string]string  // cached results of the version method, by path
 }
 
@@ -40,11 +43,14 @@ type fetched struct {
 
 	Dir     string   `json:"dir"` // see fetchRecord.id
 	Follows []string `json:"follows,omitempty"`
+
+	Job string    `json:"job,omitempty"` // the job that wrote it
+	At  time.Time `json:"at,omitzero"`   // when that job's attempt ended
 }
 
 // readFetchRecord loads the record of what was fetched into dir. On error, it also returns an empty record.
 func readFetchRecord(dir string) (*fetchRecord, error) {
-	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
+	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, latest: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
 	cache, err := os.UserCacheDir()
 	abs, absErr := filepath.Abs(dir)
 	resolved, linkErr := filepath.EvalSymlinks(abs)
@@ -60,7 +66,7 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 	for line := range bytes.Lines(text) {
 		var f fetched
 		if json.Unmarshal(line, &f) == nil {
-			r.entries[f.Mark] = f
+			r.entries[f.Mark], r.latest[f.Path] = f, f
 			for _, mark := range f.Follows {
 				r.followed[mark] = f.Mark
 			}
@@ -76,7 +82,8 @@ func (r *fetchRecord) has(e shipped.Entry) bool { return r.id != "" && r.entries
 func (r *fetchRecord) add(entries []shipped.Entry) error {
 	var text []byte
 	for _, e := range entries {
-		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy(), Dir: r.id, Follows: e.Follows}
+		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy(), Dir: r.id, Follows: e.Follows,
+			Job: e.Job(), At: e.At}
 		if f.Gone {
 			f.Left = r.modified(e.Path)
 		}
@@ -148,17 +155,31 @@ func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) b
 	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
 }
 
-// FetchedCopies returns the paths of the extra copies that earlier fetches left in dir, such as the versions that lost
-// a write conflict. It omits copies that the user has changed since.
-func FetchedCopies(ctx context.Context, dir string) map[string]bool {
+// earlierResult returns the job that wrote a local file, if that job had ended before the given time and the file is
+// unedited since it was fetched. Otherwise it returns "".
+func (r *fetchRecord) earlierResult(local *shipped.Entry, before time.Time) string {
+	if f := r.latest[local.Path]; f.Dir == r.id && f.Left == local.Version() && f.At.Before(before) {
+		return f.Job
+	}
+	return ""
+}
+
+// FetchedFiles returns the paths of the files that earlier fetches left in dir, other than caches and Slurm's default output files.
+// It returns the extra copies separately, such as the versions that lost a write conflict, unless the user has changed them.
+func FetchedFiles(ctx context.Context, dir string) (results []string, copies map[string]bool) {
 	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
-	paths := map[string]bool{}
+	copies = map[string]bool{}
 	for _, f := range record.entries {
-		if f.Copy && !record.changed(ctx, f) {
-			paths[f.Path] = true
+		output, _ := path.Match("slurm-*.out", f.Path) // the pattern is valid
+		switch {
+		case f.Copy && !record.changed(ctx, f):
+			copies[f.Path] = true
+		case !f.Copy && !f.Gone && !output && f.Dir == record.id && f.Left != string(tree.Dir) && !shipped.IsCache(f.Path):
+			results = append(results, f.Path)
 		}
 	}
-	return paths
+	slices.Sort(results)
+	return results, copies
 }
 
 // ChangedSinceFetch finds the files that were fetched into dir and that the user then changed or deleted. It returns

@@ -223,7 +223,7 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		if options.NoIgnoreFiles {
 			spec.Batch.Variables[shipped.TimeVariable] = strconv.FormatInt(b.a.Now().UnixNano(), 10)
 		}
-		if options.Omit = jobcmd.FetchedCopies(ctx, b.dir); len(options.Omit) > 0 {
+		if options.Fetched, options.Omit = jobcmd.FetchedFiles(ctx, b.dir); len(options.Omit) > 0 {
 			b.inform("the extra copies that a fetch made are not shipped: %s", cli.Printable(human.Some(slices.Sorted(maps.Keys(options.Omit)), 2)))
 		}
 		s, err := snapshot.Project(ctx, b.dir, options)
