@@ -21,6 +21,7 @@ class Rule(NamedTuple):
     directory_only: bool
     negated: bool
     own: bool = False  # it is from an .entropyignore, so it takes precedence over all of Git's
+    dotted: bool = False  # the pattern's last element starts with a dot
 
 
 def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
@@ -111,7 +112,8 @@ def _parse(line: str, base: str) -> Rule | None:
         return None
     negated, directory_only = line[0] == "!", line[-1] == "/"
     line = line.removeprefix("!").removesuffix("/")
-    return Rule(re.compile(_translate(line.removeprefix("/")), re.DOTALL), base, "/" in line, directory_only, negated)
+    dotted = line.rpartition("/")[2].startswith(".")
+    return Rule(re.compile(_translate(line.removeprefix("/")), re.DOTALL), base, "/" in line, directory_only, negated, dotted=dotted)
 
 
 _NOTHING = "(?!)"  # a malformed pattern matches nothing, as in Git

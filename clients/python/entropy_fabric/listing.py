@@ -149,11 +149,13 @@ class Listing:
     def _excluded(self, at: _Place, d: os.DirEntry[str], name: str) -> bool:
         is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
         rule = ignore.match(at.rules, self._prefix + name, is_directory)
-        if rule and (rule.own or not rule.negated):  # only an .entropyignore can bring back .git or an environment
+        hidden = at.local == self._home and d.name.startswith(".")  # such as .ssh, which a line like !*/ must not ship
+        # Only an .entropyignore can bring back .git or an environment.
+        if rule and (not rule.negated or (rule.own and (rule.dotted or not hidden))):
             if not rule.negated and d.name != "__pycache__":
                 self._ignored.append(name)
             return not rule.negated
-        if at.local == self._home and d.name.startswith("."):  # such as .ssh
+        if hidden:
             self._hidden.append(name)
             return True
         if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):

@@ -72,7 +72,7 @@ class TestProjects(unittest.TestCase):
         self.assertEqual(job.refresh().info["spec"]["project"], json.loads(lab.entropy("job", other, "-o", "json"))["spec"]["project"])
 
     def test_a_home_directory_keeps_its_hidden_entries(self) -> None:
-        self.write({".ssh/key": "", ".entropyignore": "!.wanted", ".wanted": "", "code/.env": ""})
+        self.write({".ssh/key": "", ".entropyignore": "!*/\n!.wanted", ".wanted": "", "code/.env": ""})
         with mock.patch.dict(os.environ, HOME=str(self.project)), self.assertLogs("entropy_fabric", "WARNING") as logs:
             job = client.submit(["find", ".", "-type", "f"], project=self.project)
         self.assertIn(".ssh", logs.output[0])

@@ -34,6 +34,7 @@ type rule struct {
 	anchored bool   // it matches the path below base, and not just the name
 	dirOnly  bool
 	negated  bool
+	dotted   bool // the pattern's last element starts with a dot
 	own      bool // it is from an .entropyignore, so it takes precedence over all of Git's
 }
 
@@ -141,6 +142,7 @@ func parseRule(line string) (r rule, ok bool) {
 	line, r.negated = strings.CutPrefix(line, "!")
 	line, r.dirOnly = strings.CutSuffix(line, "/")
 	r.anchored = strings.Contains(line, "/")
+	r.dotted = strings.HasPrefix(line[strings.LastIndexByte(line, '/')+1:], ".")
 	r.pattern = compilePattern(strings.TrimPrefix(line, "/"))
 	return r, r.pattern != nil
 }

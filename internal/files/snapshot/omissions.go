@@ -51,8 +51,8 @@ func (w *walker) trackedFiles() []string {
 	return strings.FieldsFunc(string(out), func(c rune) bool { return c == 0 })
 }
 
-// ignoredAmong returns the files or directories by which Git's rules exclude any of the given files. Files that no longer
-// exist, or that an .entropyignore excludes, do not count.
+// ignoredAmong returns the files or directories by which Git's rules exclude any of the given files. Files that are missing
+// or empty, like .gitkeep, or that an .entropyignore excludes, do not count.
 func (w *walker) ignoredAmong(files []string) (names []string) {
 	seen := map[string]bool{}
 	for _, file := range files {
@@ -61,10 +61,15 @@ func (w *walker) ignoredAmong(files []string) (names []string) {
 			if !ignored {
 				continue
 			}
-			if r := rules.match(w.prefix+file, false); (r == nil || !r.own || r.negated) && exists(filepath.Join(w.Dir, file)) {
+			if r := rules.match(w.prefix+file, false); (r == nil || !r.own || r.negated) && hasContent(filepath.Join(w.Dir, file)) {
 				seen[name], names = true, append(names, name)
 			}
 		}
 	}
 	return names
+}
+
+func hasContent(file string) bool {
+	info, err := os.Lstat(file)
+	return err == nil && info.Size() > 0
 }

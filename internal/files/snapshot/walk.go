@@ -106,7 +106,8 @@ func isDir(local string) bool {
 // counts as a directory, because a rule such as "data/" is meant to exclude a linked data set too. Installed Python
 // environments, .git and the hidden entries of the home directory are excluded unless an .entropyignore re-includes them.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
-	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
+	hidden := at.local == w.home && strings.HasPrefix(path.Base(name), ".") // such as .ssh, which a line like !*/ must not ship
+	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own && (r.dotted || !hidden) || !r.negated) {
 		if !r.negated {
 			if w.Ignored++; len(w.FirstIgnored) < 3 {
 				w.FirstIgnored = append(w.FirstIgnored, name)
@@ -120,7 +121,7 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	if path.Base(name) == ".git" || strings.HasPrefix(path.Base(name), slurm.LockPrefix) {
 		return true
 	}
-	if at.local == w.home && strings.HasPrefix(path.Base(name), ".") { // such as .ssh
+	if hidden {
 		w.hidden = append(w.hidden, name)
 		return true
 	}
