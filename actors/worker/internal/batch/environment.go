@@ -54,6 +54,7 @@ func (j *Job) Environment(list []string) []string {
 	if !mayUse(j.As, env["HOME"], 0) || j.InCopy && !mayUse(j.As, env["HOME"], unix.W_OK) {
 		env["HOME"] = j.Home()
 	}
+	redirectCaches(env, j.As)
 	env["PATH"], env["PWD"], env[step.EnvDir] = path, j.steps.Workdir, j.steps.Dir
 	if j.login {
 		env["ENTROPY_BASH_ENV"], env["BASH_ENV"] = env["BASH_ENV"], j.steps.Dir+"/"+loginFile
@@ -72,6 +73,7 @@ func SetupVariables(env map[string]string, as *runas.Account) map[string]string 
 	maps.DeleteFunc(env, func(name, dir string) bool {
 		return (name == "HOME" || name == "TMPDIR") && !mayUse(as, dir, unix.W_OK)
 	})
+	redirectCaches(env, as)
 	return env
 }
 
