@@ -52,6 +52,9 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {
 		return entropy.Policy{}, err
 	}
+	if p.UIDRange == "" { // older clients drop the field
+		p.UIDRange = now.UIDRange
+	}
 	if p.NextJobNumber != now.NextJobNumber {
 		if err := s.numbers.checkUnused(p.NextJobNumber); err != nil {
 			return entropy.Policy{}, err

@@ -25,7 +25,7 @@ func (a *accounts) setRange(text string) (err error) {
 	if a.uids, err = uidrange.Parse(text); err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "%v", err)
 	}
-	if a.who == RunAsUserAccount && !homes.Mapped(a.uids) {
+	if a.who == RunAsUserAccount && !uidrange.Mapped(a.uids) {
 		return entropy.Errorf(entropy.CodeInvalid, "this container lacks the UIDs %s for users' accounts (see /proc/self/uid_map)", a.uids).
 			WithHint("%s, or give every worker and entropy policy set a range that it has, such as --uid-range 40000-59999", useJobAccounts)
 	}

@@ -105,6 +105,21 @@ while True: s.accept()[0].sendall(b"served\n")'`)
 	runAs(bed, "control/admin", "", "setsid sleep 9999 & echo $! >~/pid")
 	bed.Until(`pid=$(cat entropy-homes/*/pid) && ! grep -qs 9999 /proc/$pid/cmdline`)
 
+	// A user's other jobs can keep a job's output pipe open, so no other user may get that pipe.
+	pipes := map[string]string{}
+	bed.Sh("umask 077; entropy user add bob >bob.token")
+	for _, user := range []string{"control/admin", "bob", "control/admin", "bob"} {
+		pipe := runAs(bed, user, "", "readlink /proc/$$/fd/1")
+		if other, seen := pipes[pipe]; seen && other != user {
+			t.Errorf("%s and %s both got %s", other, user, pipe)
+		}
+		pipes[pipe] = user
+	}
+
+	// A batch job in a shared directory keeps the submitter's HOME, but not caches that it cannot write.
+	bed.Sh(`mkdir -m 777 shared && cd shared && entropy sbatch -W -o out --export PATH,HOME=/usr,XDG_CACHE_HOME=/usr/none,CUDA_CACHE_PATH=$PWD/new/cuda \
+		--wrap 'test $HOME = /usr && mkdir -p $XDG_CACHE_HOME $APPTAINER_CACHEDIR $CUDA_CACHE_PATH' && test -d new/cuda`)
+
 	for job, want := range map[string]string{"web": "served\n", "idle": ""} {
 		_, local, _ := net.SplitHostPort(testenv.FreeAddress(t))
 		forward := bed.Start("forward-"+job, "entropy forward "+job+" "+local+":"+port)
@@ -138,6 +153,7 @@ func TestUserAccountsWithAnOlderRelease(t *testing.T) {
 	control.Stop(syscall.SIGTERM)
 	control.Restart()
 	bed.Until("entropy policy set %s", uids)
+	bed.Sh("%s policy set --no-requeue", program.Previous(t, "22915cdb")) // it does not know the range, which must stay
 	bed.Worker("w1", lasting+uids).Await("accepts no new jobs")
 	bed.Sh("entropy cancel long")
 	runAs(bed, "control/admin", "", "test -O ~; echo ~ | grep entropy-homes/e-default-")

@@ -19,7 +19,11 @@ fi
 settings=/etc/entropy/worker.env
 if [ -z "$upgrade" ] && [ -f "$settings" ] && [ ! -e /var/lib/entropy-worker/worker-state ] &&
 	[ ! -e /etc/systemd/system/entropy-worker.service ] && ! grep -qE 'RUN_AS=|^[^#]*--data' "$settings"; then
-	printf '\nRUN_AS=user-account\n' >>"$settings"
+	if [ ! -e /proc/self/uid_map ] || grep -q 4294967295 /proc/self/uid_map; then
+		printf '\nRUN_AS=user-account\n' >>"$settings"
+	else
+		echo "entropy: this container has too few UIDs, so each job gets a temporary account; see docs/security/job-isolation.md" >&2
+	fi
 fi
 
 [ -d /run/systemd/system ] || exit 0

@@ -100,7 +100,7 @@ func (r *Registry) allot(ctx context.Context, a jobs.Account) (*jobs.Account, er
 		}
 		return &a, nil
 	}
-	return nil, fmt.Errorf("all UIDs in %s are used; widen --uid-range on the workers, and then with entropy policy set", within)
+	return nil, fmt.Errorf("all UIDs in %s are used; widen --uid-range on the workers, and then run entropy policy set --uid-range FIRST-LAST", within)
 }
 
 // find returns the lowest UID that an account's owner has in a range, or 0. The caller holds mu.

@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
@@ -82,6 +83,7 @@ func (it *StartItem) Reveal() {
 
 // Engine runs commands. It implements all of the supervisor except its socket. It is safe for concurrent use.
 type Engine struct {
+	homes    homes.Holds
 	log      *slog.Logger
 	spool    *spool.Spool
 	watch    *deadline.Watch

@@ -239,7 +239,7 @@ func (r *run) execute(x *spool.Exit) error {
 		return workerFault(err)
 	}
 	var b *slot
-	err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.get(); return err })
+	err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.get(&r.item.As); return err })
 	if err != nil {
 		return workerFault(fmt.Errorf("prepare to run: %w", err))
 	}

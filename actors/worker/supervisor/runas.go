@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
@@ -91,7 +90,7 @@ func (r *run) shareWorkspace() error {
 // holdHome prepares the home of a lasting account, and protects its caches until the run ends.
 func (r *run) holdHome() (err error) {
 	if r.item.As.Allotted {
-		r.releaseHome, err = homes.Hold(&r.item.As)
+		r.releaseHome, err = r.e.homes.Hold(&r.item.As)
 	}
 	return err
 }
@@ -147,7 +146,7 @@ func (r *run) setCredentials(attr *syscall.ProcAttr, as *runas.Account) error {
 
 // noteReader marks the artifacts that lie outside the workspace, so that the upload reads them with the permissions of
 // the run's account. That account can still replace those files. Artifacts inside the workspace need no such care,
-// because the account loses access to it before the upload.
+// because the upload cannot follow a link out of it.
 func (r *run) noteReader(x *spool.Exit) {
 	if r.item.As.UID == 0 || r.item.Assignment.Spec.Cwd == "" {
 		return

@@ -200,7 +200,7 @@ func (r *run) runSetup(c *entropy.Completion, log *workspace.Log, script, cwd st
 		spec.Env = batch.SetupVariables(spec.Env, &r.item.As)
 	}
 	var b *slot
-	if err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.getSecond(); return err }); err != nil {
+	if err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.getWithReserve(&r.item.As); return err }); err != nil {
 		return workerFault(fmt.Errorf("prepare the setup: %w", err))
 	}
 	defer r.e.slots.put(b)

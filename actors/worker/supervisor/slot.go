@@ -5,11 +5,13 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
@@ -20,6 +22,9 @@ type slot struct {
 	cgroup   *cgroup // nil if cgroups are unavailable
 	vacant   bool    // its last run is known to have left no process, even without a control group
 	scarce   error   // set if it holds reserved file descriptors
+	// user is the only account that may reuse the slot, because its other jobs may still have the pipes open. Temporary
+	// accounts have no other jobs, and share the value -1.
+	user int
 }
 
 // slots is a pool of reusable slots.
@@ -35,8 +40,8 @@ type slots struct {
 const maxFreeSlots = 256
 
 // get returns a slot for a run, unless that would take reserved file descriptors.
-func (s *slots) get() (*slot, error) {
-	b, err := s.getSecond()
+func (s *slots) get(as *runas.Account) (*slot, error) {
+	b, err := s.getWithReserve(as)
 	if err == nil && b.scarce != nil {
 		b.close()
 		return nil, b.scarce
@@ -44,12 +49,18 @@ func (s *slots) get() (*slot, error) {
 	return b, err
 }
 
-// getSecond returns a slot for a run's setup. It may use the reserve, because the runs that wait for the setup hold the rest.
-func (s *slots) getSecond() (*slot, error) {
+// getWithReserve is like get, but may use the reserve. A setup needs that, because the runs that wait for it hold the rest.
+func (s *slots) getWithReserve(as *runas.Account) (*slot, error) {
+	user := as.UID
+	if as.Own {
+		user = -1
+	}
 	s.mu.Lock()
-	if n := len(s.free); n > 0 {
-		b := s.free[n-1]
-		s.free = s.free[:n-1]
+	for i, b := range slices.Backward(s.free) {
+		if b.user != user {
+			continue
+		}
+		s.free = slices.Delete(s.free, i, i+1)
 		s.mu.Unlock()
 		b.out.reset()
 		b.err.reset()
@@ -57,7 +68,7 @@ func (s *slots) getSecond() (*slot, error) {
 	}
 	groups := s.cgroups
 	s.mu.Unlock()
-	b := &slot{}
+	b := &slot{user: user}
 	var err error
 	if b.out, err = newPipe(); err != nil {
 		return nil, err
@@ -109,9 +120,12 @@ func (s *slots) put(b *slot) {
 	if b.cgroup != nil {
 		reuse = !b.cgroup.killed.Load() && s.cgroups != nil
 	}
-	if reuse = reuse && b.scarce == nil && len(s.free) < maxFreeSlots; reuse {
+	if reuse = reuse && b.scarce == nil; reuse {
 		b.vacant = false
 		s.free = append(s.free, b)
+	}
+	if len(s.free) > maxFreeSlots { // close the oldest instead, which may belong to an idle account
+		b, s.free, reuse = s.free[0], s.free[1:], false
 	}
 	s.mu.Unlock()
 	if !reuse {

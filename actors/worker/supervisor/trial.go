@@ -18,6 +18,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
 // Trial reports which limits are enforced on this machine. It is measured by starting a test process like a job, and
@@ -65,7 +66,7 @@ const trialTimeout = 30 * time.Second
 func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	b, err := e.slots.get()
+	b, err := e.slots.get(new(runas.Account))
 	if err != nil {
 		return t, err
 	}

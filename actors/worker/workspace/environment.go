@@ -54,9 +54,9 @@ func (e Environment) Use() bool {
 	return os.Chtimes(e.ready(), now, now) == nil
 }
 
-// tenantGroups lists GID ranges that https://systemd.io/UIDS-GIDS marks as unused. The second is for containers,
-// which have only 65,536 IDs.
-var tenantGroups = []struct{ first, count int }{{0x70000000, 0x0f000000}, {60706, 478}}
+// tenantGroups lists GID ranges that https://systemd.io/UIDS-GIDS marks as unused. The first ends below the default range of
+// users' accounts. The second is for containers, which have only 65,536 IDs.
+var tenantGroups = []struct{ first, count int }{{0x70000000, 0x07000000}, {60706, 478}}
 
 // Admit creates the directory that holds the tenant's environments. Set `accounts` if jobs run under other accounts
 // than the worker's. It then returns the Unix group that may enter the directory, which must be given only to this

@@ -10,3 +10,12 @@ func TestParse(t *testing.T) {
 		}
 	}
 }
+
+func TestCovers(t *testing.T) {
+	for idMap, want := range map[string]bool{"0 0 4294967295\n": true, "0 100000 65536\n": true, "0 1000 1\n": false,
+		"50000 1 10000\n0 100000 50000\n": true, "0 100000 50000\n50001 1 20000\n": false} {
+		if covers(idMap, Range{40000, 59999}) != want {
+			t.Errorf("covers(%q) is not %t", idMap, want)
+		}
+	}
+}

@@ -5,15 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
+// Holds protects the homes of running jobs. An account's jobs share one lock, so waiting jobs use no file descriptors. The
+// zero value is ready, and it is safe for concurrent use.
+type Holds struct {
+	mu    sync.Mutex
+	locks map[string]*sharedLock // by home
+}
+
+type sharedLock struct {
+	jobs   int
+	unlock func()
+}
+
 // Hold prepares the home of an admitted account for a job. No worker removes anything from it until release is called.
-func Hold(as *runas.Account) (release func(), err error) {
-	if release, err = lock(as, unix.LOCK_SH); err != nil {
+func (h *Holds) Hold(as *runas.Account) (release func(), err error) {
+	if release, err = h.share(as); err != nil {
 		return nil, fmt.Errorf("lock the home directory %s: %w", as.Home, err)
 	}
 	if err := makeHome(as); err != nil {
@@ -21,6 +34,28 @@ func Hold(as *runas.Account) (release func(), err error) {
 		return nil, fmt.Errorf("prepare the home directory %s: %w", as.Home, err)
 	}
 	return release, nil
+}
+
+func (h *Holds) share(as *runas.Account) (release func(), err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.locks == nil {
+		h.locks = map[string]*sharedLock{}
+	}
+	l := cmp.Or(h.locks[as.Home], new(sharedLock))
+	if h.locks[as.Home] = l; l.jobs == 0 {
+		if l.unlock, err = lock(as, unix.LOCK_SH); err != nil {
+			return nil, err
+		}
+	}
+	l.jobs++
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if l.jobs--; l.jobs == 0 {
+			l.unlock()
+		}
+	}, nil
 }
 
 // makeHome ensures that the home exists and is private. The account cannot replace it, because the worker owns its parent.

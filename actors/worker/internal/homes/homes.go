@@ -4,7 +4,7 @@
 // All workers on a host may share one directory:
 //
 //	NAME/           an account's home directory
-//	.accounts/UID   the account's record; each running job holds a shared lock on it
+//	.accounts/UID   the account's record; it is locked while a job runs
 package homes
 
 import (
@@ -149,19 +149,20 @@ func (s *Store) checkAndRecord(a jobs.Account) error {
 	if !s.conf.UIDs.Contains(a.UID) {
 		return fmt.Errorf("UID %d is outside this worker's range; change its --uid-range, or run: entropy policy set --uid-range %s", a.UID, s.conf.UIDs)
 	}
+	file := recordFile(s.conf.Dir, a.UID)
+	_, missing := os.Lstat(file)
 	switch holder, err := s.host.holder(a.UID, nameOf(a)); {
-	case err != nil:
+	case err != nil && missing != nil: // a known account keeps working while a directory server is down
 		return fmt.Errorf("cannot check whether UID %d is free on this worker: %w", a.UID, err)
 	case holder != "":
 		return fmt.Errorf("UID %d (%s) conflicts with %s on this worker; remove that entry, "+
 			"or set an unused --uid-range on the workers and with entropy policy set", a.UID, nameOf(a), holder)
 	}
-	file := recordFile(s.conf.Dir, a.UID)
 	text, err := json.Marshal(a)
 	if err = cmp.Or(err, s.makeDirs()); err != nil {
 		return err
 	}
-	if _, missing := os.Lstat(file); missing != nil {
+	if missing != nil {
 		if err := atomicfile.Create(file, text, 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("record UID %d: %w", a.UID, err)
 		}
@@ -171,7 +172,7 @@ func (s *Store) checkAndRecord(a jobs.Account) error {
 		return fmt.Errorf("read %s: %w", file, err)
 	}
 	if recorded != a {
-		return fmt.Errorf("UID %d belonged to another user or cluster on this worker; remove that UID's home and other files there, and then %s", a.UID, file)
+		return fmt.Errorf("UID %d belonged to another user or cluster on this worker; remove that UID's home and other files there, and then delete %s", a.UID, file)
 	}
 	return nil
 }

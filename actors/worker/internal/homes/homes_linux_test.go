@@ -76,12 +76,14 @@ func TestTakenUIDIsRefused(t *testing.T) {
 	}
 }
 
-func TestCovers(t *testing.T) {
-	for idMap, want := range map[string]bool{"0 0 4294967295\n": true, "0 100000 65536\n": true, "0 1000 1\n": false,
-		"50000 1 10000\n0 100000 50000\n": true, "0 100000 50000\n50001 1 20000\n": false} {
-		if covers(idMap, uids) != want {
-			t.Errorf("covers(%q) is not %t", idMap, want)
-		}
+func TestKnownAccountOutlastsTheUserDatabase(t *testing.T) {
+	dir := t.TempDir()
+	check(t, open(t, dir).Admit(alice))
+	s := open(t, dir)
+	s.host.getent = "false"
+	check(t, s.Admit(alice))
+	if err := s.Admit(jobs.Account{UID: 40001, Tenant: "lab"}); err == nil {
+		t.Error("a new account was admitted unchecked")
 	}
 }
 
@@ -92,8 +94,12 @@ func TestTrim(t *testing.T) {
 	s := open(t, dir)
 	check(t, s.Admit(alice))
 	as := s.Account(alice)
-	release, err := Hold(&as)
+	var holds Holds
+	first, err := holds.Hold(&as)
 	check(t, err)
+	release, err := holds.Hold(&as)
+	check(t, err)
+	first()
 	write := func(name string, days time.Duration) {
 		file, at := filepath.Join(as.Home, name), time.Now().Add(-days*24*time.Hour)
 		check(t, as.Do(func() error {
@@ -125,6 +131,10 @@ func TestTrim(t *testing.T) {
 	if note := s.Use(alice); note != "" {
 		t.Errorf("a later job is told %q", note)
 	}
+	for _, name := range []string{"1", "2", "3"} {
+		write(".cache/huge/"+name, 0)
+	}
+	expect("removed: ~/.cache/huge", map[string]bool{".cache/new/file": true})
 	write("results/2", 9)
 	write("results/3", 9)
 	expect("~/.cache/new; HOME has", map[string]bool{"results/cache/model": true, "results/2": true, "results/3": true})

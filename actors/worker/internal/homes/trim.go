@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -103,6 +104,8 @@ func (s *Store) trim(ctx context.Context, as *runas.Account) (size int64, remove
 	if err != nil || size <= s.conf.Limit || len(caches) == 0 {
 		return size, nil, err
 	}
+	oversized := func(c cache) int64 { return min(1, c.size/s.conf.Limit) } // it must go anyway, which may spare the others
+	slices.SortStableFunc(caches, func(a, b cache) int { return int(oversized(b) - oversized(a)) })
 	unlock, err := lock(as, unix.LOCK_EX|unix.LOCK_NB)
 	if err != nil {
 		return size, nil, err

@@ -224,7 +224,7 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 		p.NextJobNumber = f.nextNumber
 	}
 	if given("uid-range") {
-		p.UIDRange = f.uidRange
+		p.UIDRange = cmp.Or(f.uidRange, uidrange.Default)
 	}
 	if given("no-requeue") {
 		p.NoRequeue = f.noRequeue

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/deploy"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/format/uidrange"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
@@ -67,6 +68,10 @@ func (m *machine) chooseAccounts(worker service) error {
 	settings, err := os.ReadFile(m.settingsFile(worker.Name))
 	if err != nil || bytes.Contains(settings, []byte("RUN_AS=")) {
 		return err
+	}
+	if uids, _ := uidrange.Parse(""); !uidrange.Mapped(uids) && !bytes.Contains(settings, []byte("--uid-range")) { // the default is valid
+		m.app.Notef("warning: this container lacks the UIDs %s, so each job gets a temporary account; for lasting ones, see docs/security/job-isolation.md", uids)
+		return nil
 	}
 	return m.setVariable(worker.Name, "RUN_AS", "user-account")
 }
