@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
@@ -118,6 +120,16 @@ func TestArtifactsOfAMountedProject(t *testing.T) {
 		spec.Project, spec.Artifacts = f.storeProject(), strings.Fields(c.glob)
 		if got := f.mustSucceed(t, id, spec); len(got.Artifacts) != c.want || len(got.Notes) > 0 {
 			t.Errorf("%s: %d artifacts, want %d; notes %q", id, len(got.Artifacts), c.want, got.Notes)
+		}
+	}
+}
+
+func TestALinkThatGrowsExceedsALimit(t *testing.T) {
+	for _, target := range []string{"a/b", "a" + strings.Repeat("/bbb", 1000)} {
+		f := setupFiles{manifests: []*tree.Manifest{{Entries: []tree.Entry{{Kind: tree.Link, Path: "a", Target: target}}}}}
+		err := f.addAll(&recipe.Recipe{Required: []string{"a"}}, &recipe.Build{}, "")
+		if !errors.As(err, new(recipe.LimitError)) || len(f.paths[len(f.paths)-1]) > 4096 {
+			t.Fatalf("a target of %d bytes: %v, after %d paths", len(target), err, len(f.paths))
 		}
 	}
 }

@@ -20,6 +20,9 @@ import (
 // maxSetupPaths limits the number of paths that a setup depends on, whether directly or through includes and symlinks.
 const maxSetupPaths = 4 * entropy.MaxSetupFiles
 
+// maxSetupPath limits the length of each of those paths, which grows without end if a link points below itself.
+const maxSetupPath = 4096
+
 // setupFiles collects the paths that a setup depends on.
 type setupFiles struct {
 	budget    recipe.Budget
@@ -167,23 +170,24 @@ func (f *setupFiles) addAll(r *recipe.Recipe, build *recipe.Build, project works
 			f.add(name, false) // the build must see the input that replaces the project's file
 		}
 	}
-	if len(f.paths) > maxSetupPaths {
-		return entropy.Errorf(entropy.CodeInvalid,
-			"the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
-	}
-	return nil
+	return f.budget.Err()
 }
 
 // add adds a path, the targets of any symlinks along or below it, and the files that a requirements file includes.
 // It reports whether the path exists in the job's files.
 func (f *setupFiles) add(name string, requirements bool) bool {
-	if len(f.paths) > maxSetupPaths || !f.budget.Spend(len(f.paths)/8) || slices.Contains(f.paths, name) || !f.search() {
+	if !f.budget.Spend(len(name)+len(f.paths)/8) || slices.Contains(f.paths, name) || !f.search() {
 		return true
 	}
 	for _, m := range f.manifests {
 		at := slices.IndexFunc(m.Entries, func(e tree.Entry) bool { return e.Path == name || e.Kind == tree.Link && below(name, e.Path) })
 		if at < 0 {
 			continue
+		}
+		if len(f.paths) == maxSetupPaths || len(name) > maxSetupPath {
+			f.budget.Refuse(fmt.Errorf("it depends on more than %d paths, or its links form a loop; "+
+				"name one directory that has its files and the targets of its links", maxSetupPaths))
+			return true
 		}
 		f.paths = append(f.paths, name)
 		switch e := &m.Entries[at]; {

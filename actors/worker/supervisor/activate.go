@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
@@ -122,7 +122,7 @@ func condaVariables(dir string) (map[string]string, error) {
 
 func filesIn(dir string, patterns ...string) (names []string) {
 	for _, pattern := range patterns {
-		matches, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
+		matches, _ := jobfs.Glob(dir, pattern) // the patterns are valid
 		for _, name := range matches {
 			names = append(names, dir+"/"+name)
 		}

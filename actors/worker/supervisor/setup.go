@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 )
 
@@ -169,7 +170,7 @@ func (r *run) build(c *entropy.Completion, log *workspace.Log) (err error) {
 		}
 		return errSetupFailed
 	}
-	if list, _ := os.ReadDir(env.Dir()); len(list) == 0 {
+	if list, err := jobfs.List(env.Dir()); !errors.Is(err, jobfs.ErrTooMany) && len(list) == 0 {
 		r.notef(log, "the setup installed nothing into $ENTROPY_ENV_DIR; the job does not see the setup's working directory")
 	}
 	var size int64

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
@@ -127,7 +127,7 @@ func (r *run) filledDisk() bool {
 	}
 	var size uint64
 	for _, dir := range []string{r.dir.Path(), r.e.root.Temp(r.item.Assignment.AssignmentID)} {
-		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // unreadable files are not counted
+		_ = jobfs.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // unreadable files are not counted
 			var st unix.Stat_t
 			if unix.Lstat(path, &st) == nil && (st.Nlink == 1 || !r.plan.MountWorkdir && !r.plan.MountInputs) { // large mounted files are links into the cache
 				size += uint64(st.Blocks) * 512

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -154,7 +155,7 @@ func (e Environment) Remove() error { return removeAll(string(e)) }
 // 0 if there was none. The worker becomes the owner of that UID's files, because another job will reuse the UID. The
 // build's processes must be gone.
 func (e Environment) Seal(lent int) (size int64, err error) {
-	err = filepath.WalkDir(e.build(), func(name string, d fs.DirEntry, err error) error {
+	err = jobfs.WalkDir(e.build(), func(name string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {
 			info, err = d.Info()

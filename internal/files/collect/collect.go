@@ -71,9 +71,8 @@ type Found struct {
 // user-facing error that wraps [ErrMissing]. A [StorageFault] is an error too, but another attempt may succeed.
 // If ctx ends, it returns the context's cause.
 func Find(ctx context.Context, w Wanted) (Found, error) {
-	search, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	c := &collector{ctx: search, stop: stop, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[File]entropy.Artifact{}}
+	c := &collector{caller: ctx, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[File]entropy.Artifact{}}
+	c.beginSearch()
 	defer c.close()
 	c.inputs = make(map[string]*entropy.Input, len(w.Given))
 	for i := range w.Given {
@@ -86,6 +85,7 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 		c.tree(c.artifacts, ".", ".")
 	}
 	if w.Written && c.workdir != nil {
+		c.beginSearch()
 		c.wild = true
 		c.tree(c.workdir, ".", ".")
 	}
@@ -100,8 +100,8 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 		return Found{}, c.shortage
 	}
 	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes(), Unmatched: c.unmatched}
-	if err := context.Cause(search); err != nil {
-		text := "the search for artifacts stopped: " + err.Error()
+	if c.limit != nil {
+		text := "the search for artifacts is incomplete: " + c.limit.Error()
 		if !w.Failed {
 			return found, &missingError{text}
 		}
@@ -137,8 +137,11 @@ func (e *missingError) Error() string { return e.text }
 func (e *missingError) Unwrap() error { return ErrMissing }
 
 type collector struct {
-	ctx       context.Context
-	stop      context.CancelCauseFunc // ends the search at a limit
+	caller context.Context
+	ctx    context.Context // of the current search; see beginSearch
+	stop   context.CancelFunc
+	limit  error // the first limit that a search reached
+
 	want      Wanted
 	workdir   *place // nil if it does not exist
 	artifacts *place
@@ -220,7 +223,16 @@ func (c *collector) open() error {
 	return nil
 }
 
+// beginSearch starts the search for one pattern or directory. A limit ends only that search.
+func (c *collector) beginSearch() {
+	if c.stop != nil {
+		c.stop()
+	}
+	c.ctx, c.stop = context.WithCancel(c.caller)
+}
+
 func (c *collector) close() {
+	c.stop()
 	for _, p := range c.places {
 		p.root.Close()
 	}

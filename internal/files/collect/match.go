@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -39,6 +40,7 @@ func (c *collector) glob(g string) (missing []string) {
 	odd, given, wild, found := len(c.skipped), c.given, false, 0
 	for i := range patterns {
 		p := &patterns[i]
+		c.beginSearch()
 		c.visited, c.visitedSize, c.hits = map[visit]bool{}, 0, map[int]bool{}
 		n := 0
 		c.wild = !p.Exact()
@@ -275,7 +277,7 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 func (c *collector) read(at *place, rel, name string) []fs.DirEntry {
 	list, err := jobfs.ReadDir(at.root, rel)
 	if errors.Is(err, jobfs.ErrTooMany) {
-		c.stop(err)
+		c.limit = cmp.Or(c.limit, err)
 	} else if err != nil {
 		c.cannotRead(name, err)
 	}
@@ -384,7 +386,8 @@ const maxRemembered = 128 << 20
 // remember adds the memory for a path to size, and stops the search at the limit.
 func (c *collector) remember(size *int, name string) {
 	if *size += 64 + len(name); *size > maxRemembered {
-		c.stop(fmt.Errorf("%w: at %.200q, their list exceeds the limit of %d MiB", jobfs.ErrTooMany, name, maxRemembered>>20))
+		c.limit = cmp.Or(c.limit, jobfs.TooMany(name, maxRemembered))
+		c.stop()
 	}
 }
 

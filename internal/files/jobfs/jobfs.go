@@ -24,6 +24,11 @@ const (
 // ErrTooMany means that a directory or tree has too many entries to list.
 var ErrTooMany = errors.New("too many files")
 
+// TooMany returns the error for a search that reached its memory limit, in bytes, at the given path.
+func TooMany(name string, limit int) error {
+	return fmt.Errorf("%w: listing them needs more than %d MiB of memory (stopped at %.200q)", ErrTooMany, limit>>20, name)
+}
+
 // Open opens a regular file for reading, and rejects any other kind without blocking.
 func Open(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -38,11 +43,16 @@ func Open(name string) (*os.File, error) {
 }
 
 // ReadDir returns a directory's entries, sorted by name.
-func ReadDir(root *os.Root, name string) ([]fs.DirEntry, error) {
+func ReadDir(root *os.Root, name string) ([]fs.DirEntry, error) { return readDir(root.OpenFile, name) }
+
+// opener is [os.OpenFile], or that method of a root.
+type opener func(name string, flag int, perm fs.FileMode) (*os.File, error)
+
+func readDir(open opener, name string) ([]fs.DirEntry, error) {
 	if len(name) > maxPath {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.ENAMETOOLONG}
 	}
-	list, err := readSome(root, name, maxEntries+1)
+	list, err := readSome(open, name, maxEntries+1)
 	if len(list) > maxEntries {
 		return nil, fmt.Errorf("%w in %.200q: the limit is %d", ErrTooMany, name, maxEntries)
 	}
@@ -51,8 +61,8 @@ func ReadDir(root *os.Root, name string) ([]fs.DirEntry, error) {
 }
 
 // readSome returns up to n entries of a directory.
-func readSome(root *os.Root, name string, n int) ([]fs.DirEntry, error) {
-	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+func readSome(open opener, name string, n int) ([]fs.DirEntry, error) {
+	f, err := open(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -80,10 +90,16 @@ func (w *walk) Stat(name string) (fs.FileInfo, error) { return w.root.Stat(name)
 
 func (w *walk) ReadDir(name string) ([]fs.DirEntry, error) {
 	list, err := ReadDir(w.root, name)
-	for _, e := range list {
-		if w.listed += entrySize + len(name) + len(e.Name()); w.listed > maxListed {
-			return nil, fmt.Errorf("%w: at %.200q, their list exceeds the limit of %d MiB", ErrTooMany, name, maxListed>>20)
-		}
+	if w.listed += listSize(name, list); w.listed > maxListed {
+		return nil, TooMany(name, maxListed)
 	}
 	return list, err
+}
+
+// listSize estimates the memory for the paths of a directory's entries.
+func listSize(dir string, list []fs.DirEntry) (size int) {
+	for _, e := range list {
+		size += entrySize + len(dir) + len(e.Name())
+	}
+	return size
 }

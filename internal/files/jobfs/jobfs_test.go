@@ -66,3 +66,36 @@ func TestRemoveAllNeedsFewDescriptors(t *testing.T) {
 	}
 	must(t, root.Remove("kept/inner"))
 }
+
+func TestWalksByPathStopAtTheirLimits(t *testing.T) {
+	root := newRoot(t)
+	must(t, errors.Join(root.MkdirAll("a/1", 0o700), root.MkdirAll("b/1", 0o700), root.Symlink(".", "c")))
+	visit := func(_ string, _ fs.DirEntry, err error) error { return err }
+	for entries, want := range map[int]error{3: ErrTooMany, 4: nil} { // the listings of a and b are not held together
+		h := &host{held: map[int]int{strings.Count(root.Name(), "/") - 1: maxListed - entries*(entrySize+1)}}
+		if err := fs.WalkDir(h, root.Name(), visit); !errors.Is(err, want) {
+			t.Errorf("with room for %d entries: %v", entries, err)
+		}
+	}
+	for listed, want := range map[int]int{0: 2, maxListed: 0} {
+		if names, _ := fs.Glob(&glob{dir: root.Name(), listed: listed}, "*/1"); len(names) != want {
+			t.Errorf("after %d bytes, the glob matched %q", listed, names)
+		}
+	}
+}
+
+func TestRemovalMovesNothingFromAnotherTree(t *testing.T) {
+	root := newRoot(t)
+	must(t, errors.Join(root.MkdirAll("own/moved/deep/x", 0o700), root.MkdirAll("other/deep/x", 0o700)))
+	top, err := root.OpenRoot("own")
+	must(t, err)
+	defer top.Close()
+	parent, err := top.OpenRoot("moved")
+	must(t, err)
+	defer parent.Close()
+	must(t, top.Symlink("../other", "entered")) // replaces the directory that the removal has entered
+	if err := (&removal{top: top}).remove(parent, "deep", "entered/deep", maxOpen); err == nil {
+		t.Error("the removal followed the link")
+	}
+	must(t, root.Remove("other/deep/x"))
+}

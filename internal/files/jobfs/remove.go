@@ -17,18 +17,16 @@ const (
 // RemoveAll removes a tree of any depth, including directories whose permissions a job has removed. It removes what it
 // can, and returns the first error. The tree need not exist.
 func RemoveAll(root *os.Root, name string) error {
-	r := removal{root: root, top: name}
-	return r.remove(root, name, name, 0)
+	return new(removal).remove(root, name, ".", 0)
 }
 
 // removal removes one tree. It moves directories that lie too deep to the top of the tree, and removes them from there.
 type removal struct {
-	root  *os.Root
-	top   string
-	moved bool // the top has gained an entry since it was read
+	top   *os.Root // confines the moves, even if a job replaces a directory with a link meanwhile
+	moved bool     // the top has gained an entry since it was read
 }
 
-// remove removes an entry of parent, whose path in the root is full.
+// remove removes an entry of parent, whose path below the top is full.
 func (r *removal) remove(parent *os.Root, name, full string, depth int) error {
 	err := parent.Remove(name)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +41,7 @@ func (r *removal) remove(parent *os.Root, name, full string, depth int) error {
 	}
 	if depth == maxOpen {
 		r.moved = true
-		return unlessGone(r.root.Rename(full, r.top+"/"+rand.Text()))
+		return unlessGone(r.top.Rename(full, rand.Text()))
 	}
 	dir, err := parent.OpenRoot(name + "/.") // with the suffix, a FIFO that has replaced the directory cannot block
 	if err != nil {
@@ -51,7 +49,10 @@ func (r *removal) remove(parent *os.Root, name, full string, depth int) error {
 	}
 	defer dir.Close()
 	if opened, err := dir.Stat("."); err != nil || !os.SameFile(info, opened) {
-		return unlessGone(cmp.Or(err, fmt.Errorf("%s was replaced while it was being removed", full)))
+		return unlessGone(cmp.Or(err, fmt.Errorf("%s was replaced while it was being removed", name)))
+	}
+	if depth == 0 {
+		r.top = dir
 	}
 	return unlessGone(cmp.Or(r.empty(dir, full, depth), parent.Remove(name)))
 }
@@ -59,7 +60,7 @@ func (r *removal) remove(parent *os.Root, name, full string, depth int) error {
 func (r *removal) empty(dir *os.Root, full string, depth int) error {
 	for {
 		r.moved = r.moved && depth > 0
-		list, err := readSome(dir, ".", batchSize)
+		list, err := readSome(dir.OpenFile, ".", batchSize)
 		failed := 0
 		for _, e := range list {
 			if failure := r.remove(dir, e.Name(), full+"/"+e.Name(), depth+1); failure != nil {

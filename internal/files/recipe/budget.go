@@ -28,7 +28,7 @@ const (
 // Spend charges for work that is about to be done, and reports whether it may proceed.
 func (b *Budget) Spend(steps int) bool {
 	if b.spent += int64(steps); b.spent > maxSteps && b.err == nil {
-		b.refuse(fmt.Errorf("finding the setup's files takes more than the limit of %d million steps; use a setup command and --setup-file", maxSteps/1_000_000))
+		b.Refuse(fmt.Errorf("finding the setup's files takes more than the limit of %d million steps; use a setup command and --setup-file", maxSteps/1_000_000))
 	}
 	return b.err == nil
 }
@@ -42,7 +42,8 @@ func (e LimitError) Unwrap() error { return e.error }
 // Err returns a [LimitError] if a limit was exceeded.
 func (b *Budget) Err() error { return b.err }
 
-func (b *Budget) refuse(why error) {
+// Refuse records that a limit was exceeded.
+func (b *Budget) Refuse(why error) {
 	if b.err == nil {
 		b.err = LimitError{entropy.Errorf(entropy.CodeInvalid, "the setup cannot use %.200s: %v", b.File, why)}
 	}

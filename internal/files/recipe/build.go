@@ -104,7 +104,7 @@ func (r *Recipe) Build(files Project) (Build, error) {
 	b.metadata = strings.Join(metadata, "")
 	if len(b.Script) > maxDocument {
 		f.files.File = r.file
-		f.files.refuse(fmt.Errorf("its build script is larger than the limit of %d MiB", maxDocument>>20))
+		f.files.Refuse(fmt.Errorf("its build script is larger than the limit of %d MiB", maxDocument>>20))
 	}
 	return b, f.files.Err()
 }

@@ -25,7 +25,7 @@ var (
 // admit charges for a measured document. It returns an error if the document must not be decoded.
 func (b *Budget) admit(size int, exceeded error) error {
 	if exceeded != nil {
-		b.refuse(exceeded)
+		b.Refuse(exceeded)
 	}
 	b.Spend(size)
 	return b.err

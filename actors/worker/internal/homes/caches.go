@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // The functions in this file must run with the permissions of the home's account.
@@ -41,7 +42,7 @@ type cache struct {
 func measure(ctx context.Context, home string) (total int64, caches []cache, err error) {
 	var top unix.Stat_t
 	_ = unix.Lstat(home, &top) // a missing home is empty
-	err = filepath.WalkDir(home, func(path string, e fs.DirEntry, err error) error {
+	err = jobfs.WalkDir(home, func(path string, e fs.DirEntry, err error) error {
 		rel := strings.TrimPrefix(path, home+"/")
 		if err == nil && len(caches) < maxCaches && (filepath.Dir(rel) == ".cache" || slices.Contains(otherCaches, rel)) && e.Type()&fs.ModeSymlink == 0 {
 			caches = append(caches, cache{path: rel})
@@ -87,25 +88,16 @@ func moveToTrash(home, path string) error {
 	return root.Rename(path, trashPrefix+rand.Text())
 }
 
-func emptyTrash(home string) (failed error) {
-	list, _ := os.ReadDir(home) // a missing home has no trash
+func emptyTrash(home string) error {
+	root, err := os.OpenRoot(home)
+	if err != nil {
+		return nil //nolint:nilerr // a missing home has no trash
+	}
+	defer root.Close()
+	list, failed := jobfs.ReadDir(root, ".")
 	for _, e := range list {
-		if !strings.HasPrefix(e.Name(), trashPrefix) {
-			continue
-		}
-		trash := filepath.Join(home, e.Name())
-		// Some caches have read-only directories. The walk also fails for a tree that is too deep to remove safely.
-		err := filepath.WalkDir(trash, func(path string, e fs.DirEntry, err error) error {
-			if err == nil && e.IsDir() {
-				err = os.Chmod(path, 0o700)
-			}
-			return err
-		})
-		if err == nil {
-			err = os.RemoveAll(trash)
-		}
-		if !errors.Is(err, fs.ErrNotExist) { // another worker may be removing it too
-			failed = cmp.Or(failed, err)
+		if strings.HasPrefix(e.Name(), trashPrefix) {
+			failed = cmp.Or(failed, jobfs.RemoveAll(root, e.Name()))
 		}
 	}
 	return failed

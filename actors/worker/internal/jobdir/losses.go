@@ -41,7 +41,10 @@ func (d *Copy) PreventLosses(c *entropy.Completion) {
 
 // strays returns the files that the job wrote in its workspace but outside its copy of the submitter's directory.
 func (d *Copy) strays() (names []string) {
-	list, _ := os.ReadDir(d.Workspace.Path()) // on error, collecting the files fails too
+	list, err := jobfs.List(d.Workspace.Path()) // after another error, collecting the files fails too
+	if errors.Is(err, jobfs.ErrTooMany) {
+		return []string{"*"}
+	}
 	for _, e := range list {
 		name := e.Name()
 		if name == workspace.Stdout || name == workspace.Stderr || slices.ContainsFunc(d.beside, func(old os.DirEntry) bool { return old.Name() == name }) ||
@@ -50,7 +53,10 @@ func (d *Copy) strays() (names []string) {
 		}
 		names = append(names, name)
 	}
-	list, _ = os.ReadDir(d.Workspace.Inputs()) // on error, the job could not write there either
+	list, err = jobfs.List(d.Workspace.Inputs()) // after another error, the job could not write there either
+	if errors.Is(err, jobfs.ErrTooMany) {
+		names = append(names, filepath.Base(d.Workspace.Inputs()))
+	}
 	for _, e := range list {
 		if d.hasNewFile(filepath.Join(d.Workspace.Inputs(), e.Name())) {
 			names = append(names, filepath.Join(filepath.Base(d.Workspace.Inputs()), e.Name()))
@@ -61,7 +67,8 @@ func (d *Copy) strays() (names []string) {
 
 // hasNewFile reports whether a file at or below a path was written since the job started, other than Python's byte code and the like.
 func (d *Copy) hasNewFile(path string) (found bool) {
-	_ = filepath.WalkDir(path, func(name string, e fs.DirEntry, err error) error { // the function returns no error
+	_ = jobfs.WalkDir(path, func(name string, e fs.DirEntry, err error) error { // the function returns no error
+		found = found || errors.Is(err, jobfs.ErrTooMany) // more than a job can be given
 		if err == nil && !e.IsDir() && !shipped.IsCache(strings.TrimPrefix(name, filepath.Dir(path))) {
 			info, err := e.Info()
 			found = found || err == nil && info.ModTime().After(d.Placed)
@@ -127,7 +134,7 @@ func (d *Copy) script() []byte {
 // leaves them in place, and fails the job only if its script or arguments name them.
 func (d *Copy) reportFarStrays(c *entropy.Completion) {
 	dir, command := filepath.Dir(d.Workspace.Path()), d.Assignment.Spec.Command
-	list, _ := os.ReadDir(dir) // on error, the job could not write there either
+	list, _ := jobfs.List(dir) // on error, the job could not write there either
 	var strays []string
 	for _, e := range list {
 		isWorkspace := !childkey.Generated(fmt.Sprintf("%.36s", e.Name())).IsZero()

@@ -5,13 +5,13 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -62,7 +62,7 @@ func (d *Copy) lostFile(dir string) (file string) {
 		return ""
 	}
 	searched := 0
-	_ = filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the function returns no error
+	_ = jobfs.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the function returns no error
 		if err == nil && e.Type().IsRegular() && !shipped.IsCache(strings.TrimPrefix(name, dir)) {
 			if info, err := e.Info(); err == nil && system.FileOf(info).Changed.After(d.files.Ready) {
 				file = name

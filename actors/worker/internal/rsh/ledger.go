@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
 // Ledger is the directory in which member 0 records its remote commands, so that its supervisor
@@ -39,7 +41,7 @@ func (l Ledger) Open(rank int) (settle func(), err error) {
 // Unsettled returns the ranks of the members on which a remote command may still be running, or may have been killed.
 // If the job has deleted the ledger, it returns all ranks except 0.
 func (l Ledger) Unsettled(members int) (ranks []int) {
-	entries, err := os.ReadDir(string(l))
+	entries, err := jobfs.List(string(l))
 	for rank := 1; rank < members; rank++ {
 		prefix := "open-" + strconv.Itoa(rank) + "-"
 		if err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), prefix) }) {
