@@ -61,8 +61,7 @@ func (n *Node) mounts(spec *entropy.JobSpec) bool {
 		files, size = files+t.Files, size+t.Size
 	}
 	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
-	able := large && (workspace.CanMount() || spec.Image != "") // without the capability, a container's inputs are linked
-	return able && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
+	return large && workspace.CanMount() && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
 }
 
 // openBlob downloads content for the cache, starting at offset.
@@ -86,8 +85,10 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 		return err
 	}
 	spec, mount := &a.Spec, n.mounts(&a.Spec)
-	plan := workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == "", Durable: spec.Checkpoint != nil}
-	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir, mount && spec.HasInputs()
+	plan := workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == ""}
+	// Checkpoints must be complete without the overlay, which a reboot removes. Jobs rename files from their working
+	// directory into them, so that directory must be a copy too.
+	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir && spec.Checkpoint == nil, mount && spec.HasInputs()
 	defer n.cache.Trim() // runs after the plan is saved, and waits for any eviction in progress
 	var release func()
 	if p := spec.Project; p != nil {

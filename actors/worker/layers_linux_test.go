@@ -1,11 +1,15 @@
 package worker
 
 import (
+	"bytes"
 	"cmp"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,13 +38,85 @@ func TestRenamedInputsKeepTheirContentAsArtifacts(t *testing.T) {
 	}
 }
 
+func TestMountedFilesAreNotHardLinks(t *testing.T) {
+	needMounts(t)
+	f := newFabric(t)
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
+	var packed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&packed, gzip.NoCompression)
+	if _, err := w.Write(make([]byte, mountBytes)); err != nil || w.Close() != nil {
+		t.Fatal("cannot compress the input")
+	}
+	for id, c := range map[string]struct{ cwd, dirs string }{"workspace": {"", "$PWD $ENTROPY_INPUT_DIR"}, "cwd": {"/", "$ENTROPY_INPUT_DIR"}} {
+		spec := script(`set -e; dirs="` + c.dirs + `"
+			test -z "$(find $dirs -type f -links +1; find $dirs -printf '%D %i\n' | sort | uniq -d)"
+			for d in $dirs; do
+				cd $d; test $(stat -f -c %T .) = overlayfs
+				cp -a a.gz b.gz $TMPDIR; test ! $TMPDIR/a.gz -ef $TMPDIR/b.gz
+				tar cS b.gz | tar xO | gunzip -t; gunzip a.gz $TMPDIR/b.gz; cmp a $TMPDIR/b; rm $TMPDIR/b
+			done`)
+		for _, name := range []string{"a.gz", "b.gz"} {
+			spec.Inputs = append(spec.Inputs, entropy.Input{Path: name, SHA256: f.putBlob(packed.Bytes()), Size: int64(packed.Len())})
+		}
+		if spec.Cwd = c.cwd; c.cwd == "" {
+			spec.Project = f.storeProject()
+		}
+		f.mustSucceed(t, id, spec)
+	}
+}
+
+// renaming returns a script that can call rename, which unlike mv never copies.
+func renaming(t *testing.T, text string) string {
+	t.Helper()
+	return `set -e; rename() { ` + testenv.Program(t, "perl") + ` -e 'rename $ARGV[0], $ARGV[1] or die "@ARGV: $!"' "$@"; }; ` + text
+}
+
+func TestRenamesBetweenAJobsDirectories(t *testing.T) {
+	needMounts(t)
+	f := newFabric(t)
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
+	spec := script(renaming(t, `test $(stat -f -c %T .) = overlayfs; test ${#TMPDIR} -le 36; test ! -L $TMPDIR
+		test "$(ls $ENTROPY_INPUT_DIR)" = in; out=$ENTROPY_ARTIFACT_DIR; printf %s $TMPDIR
+		printf old > $TMPDIR/a; rename $TMPDIR/a a; rename a $HOME/a; rename $HOME/a $out/a
+		rename $ENTROPY_INPUT_DIR/in/d/1 $out/b; rename $ENTROPY_INPUT_DIR/in $TMPDIR/in; rename $TMPDIR/in/d/2 $out/c
+		test $(cat in/d/1) = old`))
+	spec.Project, spec.InputTrees = f.storeProject(), []entropy.Tree{*f.storeProject()}
+	spec.Setup = &entropy.Setup{Command: renaming(t, `touch $TMPDIR/a; rename $TMPDIR/a $ENTROPY_ENV_DIR/a`)}
+	j := f.submit("renames", spec)
+	f.awaitDone(t, j)
+	f.do(func() {
+		c, changed := j.completion, func(a entropy.Artifact) bool { return a.SHA256 != digest([]byte("old")) }
+		if c == nil || c.Outcome != entropy.OutcomeSucceeded || len(c.Artifacts) != 3 || slices.ContainsFunc(c.Artifacts, changed) {
+			t.Errorf("got %+v: %s", c, f.output(j, "stderr"))
+		} else if _, err := os.Lstat(path.Dir(f.output(j, "stdout"))); err == nil {
+			t.Error("the link to TMPDIR outlasts the job")
+		}
+	})
+	saves := savingSpec(renaming(t, `echo 1 > $TMPDIR/a; rename $TMPDIR/a a; rename a $ENTROPY_CHECKPOINT_DIR/ready/a`))
+	saves.Project = spec.Project
+	f.mustSucceed(t, "saves", saves)
+}
+
+func TestRenamesOfLongPaths(t *testing.T) {
+	needMounts(t)
+	f := newFabric(t)
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
+	for length, mounted := range map[int]string{247: "=", 248: "!="} {
+		name := "long/" + strings.Repeat("n", length-len("long/"))
+		spec := script(renaming(t, `rename long/* a; test $(cat a) = old; test $(stat -f -c %T .) `+mounted+` overlayfs`))
+		spec.Project, spec.Inputs = f.storeProject(), []entropy.Input{{Path: name, SHA256: digest([]byte("old")), Size: 3}}
+		f.mustSucceed(t, fmt.Sprint("length", length), spec)
+	}
+}
+
+// Checkpoints must stay outside overlays. After a reboot, one inside would have whiteouts and lack unwritten files.
 func TestCheckpointsOfMountedInputs(t *testing.T) {
 	needMounts(t)
 	for name, c := range map[string]struct {
 		supervisor []string
 		overlays   int
 	}{
-		"shared":        {nil, 2},
+		"shared":        {nil, 1},
 		"private":       {inPrivateNamespace(t), 1},
 		"no capability": {[]string{testenv.Program(t, "setpriv"), "--bounding-set=-sys_admin", os.Args[0], "supervisor"}, 0},
 	} {

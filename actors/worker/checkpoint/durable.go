@@ -61,7 +61,7 @@ func flush(work *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(copyUp(f), f.Sync(), f.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // sync flushes a tree and the directory that holds it. It skips special files and files that cannot be opened, because

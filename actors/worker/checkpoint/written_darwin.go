@@ -1,12 +1,7 @@
 package checkpoint
 
-import (
-	"os"
-)
+import "os"
 
 // written always reports false, because macOS cannot report whether a file is open for writing. A file that
 // changes while it is read is still detected.
 func written(*os.File) bool { return false }
-
-// copyUp does nothing, because macOS has no overlays.
-func copyUp(*os.File) error { return nil }

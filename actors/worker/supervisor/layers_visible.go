@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	filetree "github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // If the supervisor has a private mount namespace, as systemd's Protect* settings give it, other processes find an empty
@@ -56,8 +57,8 @@ func (e *Engine) tryMount() (mounts, why string) {
 		uid = nobody
 	}
 	d, layer := e.root.Dir(entropy.AssignmentID(id)), workspace.Layer(filepath.Join(e.parent.state, "trial-"+id))
-	defer func() { _ = errors.Join(d.Remove(), os.RemoveAll(string(layer))) }() // both hold only empty directories
-	err := errors.Join(d.Make(), os.MkdirAll(layer.Files(), 0o700))
+	defer func() { _ = errors.Join(d.Remove(), os.RemoveAll(string(layer))) }() // both hold no data
+	err := errors.Join(d.Make(), os.MkdirAll(layer.Files(), 0o700), os.WriteFile(layer.ManifestFile(), new(filetree.Manifest).Encode(), 0o600))
 	if err == nil {
 		err = e.mount(d, &workspace.Plan{Project: layer, MountWorkdir: true}, uid, uid)
 	}

@@ -27,7 +27,7 @@ import (
 func (r *run) makePlace(x *spool.Exit) (err error) {
 	steps := []func() error{
 		r.holdHome, r.makeWorkspace, r.makeTemp, r.makeCheckpointDir, r.writeHosts, r.readPlan,
-		r.assignAccount, r.admitToEnvironment, r.fillWorkspace, r.makePass,
+		r.assignAccount, r.admitToEnvironment, r.moveTemp, r.fillWorkspace, r.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.retryOnShortage(steps[i])
@@ -62,6 +62,7 @@ func (r *run) array() entropy.JobID {
 
 func (r *run) makeTemp() (err error) {
 	r.temp, err = r.e.root.MakeTemp(r.item.Assignment.AssignmentID)
+	r.setupTemp = r.temp
 	return err
 }
 

@@ -51,7 +51,10 @@ type run struct {
 
 	tethered bool // its processes must not outlive the supervisor, which holds its directory's lock
 
+	setupTemp string // its setup's TMPDIR, which like the environment is outside any overlay
+
 	plan    workspace.Plan
+	mounted time.Time // when its layers were mounted, or zero
 	placed  time.Time // see workspace.Wanted.Placed
 	builder *run      // runs its setup; guarded by mu
 

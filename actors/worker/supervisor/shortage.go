@@ -126,10 +126,10 @@ func (r *run) filledDisk() bool {
 		return false
 	}
 	var size uint64
-	for _, dir := range []string{r.dir.Path(), r.e.root.Temp(r.item.Assignment.AssignmentID)} {
+	for _, dir := range []string{r.dir.Path(), r.setupTemp} {
 		_ = jobfs.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // unreadable files are not counted
 			var st unix.Stat_t
-			if unix.Lstat(path, &st) == nil && (st.Nlink == 1 || !r.plan.MountWorkdir && !r.plan.MountInputs) { // large mounted files are links into the cache
+			if unix.Lstat(path, &st) == nil && time.Unix(st.Ctim.Unix()).After(r.mounted) { // older files are in the cache
 				size += uint64(st.Blocks) * 512
 			}
 			return nil

@@ -6,6 +6,7 @@
 //	<state>/work/<assignment>/inputs           ENTROPY_INPUT_DIR, if there are inputs
 //	<state>/work/<assignment>/stdout, stderr   logs, unless a short job wrote only a few lines
 //	<state>/tmp/<eight characters>             TMPDIR, while the job runs
+//	<state>/work/<assignment>/T                TMPDIR instead, if the workspace is mounted
 //
 // A workspace is created before its assignment starts, and removed after the control plane's verdict on the result.
 package workspace
@@ -128,7 +129,7 @@ func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
 	for _, e := range list {
 		id := entropy.AssignmentID(e.Name())
 		if keep(id) {
-			kept[shortName(e.Name())] = true
+			kept[shortName(e.Name())], kept[filepath.Base(r.temps.workspaceLink(id))] = true, true
 			continue
 		}
 		if err := r.Dir(id).Remove(); err != nil {

@@ -19,12 +19,11 @@ import (
 // Layer is the directory of an unpacked tree in the worker's cache. "" means none.
 type Layer string
 
-// lower returns the directory to use as the overlayfs lower layer when this tree is mounted over a job's whole
-// workspace.
-func (l Layer) lower() string { return string(l) + "/workspace" }
+// lowerDir is the subdirectory of a layer that corresponds to a job's whole workspace.
+const lowerDir = "/workspace"
 
 // Files returns the directory that has the tree's files.
-func (l Layer) Files() string { return l.lower() + "/" + scratchDir }
+func (l Layer) Files() string { return string(l) + lowerDir + "/" + scratchDir }
 
 // ManifestFile returns the path of the tree's manifest.
 func (l Layer) ManifestFile() string { return string(l) + "/manifest" }
@@ -49,8 +48,6 @@ type Plan struct {
 	// the files into the others.
 	MountWorkdir bool `json:"mount_workdir,omitempty"`
 	MountInputs  bool `json:"mount_inputs,omitempty"`
-	// Durable means that fsync must work in a mounted workspace, as it must for checkpoints.
-	Durable bool `json:"durable,omitempty"`
 
 	Setup *SetupPlan `json:"setup,omitempty"`
 }

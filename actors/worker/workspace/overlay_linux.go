@@ -17,8 +17,8 @@ import (
 
 // A job sees cached file trees through an overlayfs mount, which copies a file only when the job writes to it. The
 // workspace is both the upper layer and the mount point. Because a single mount covers the whole workspace, a job can
-// rename files from its working directory into its artifact directory. After unmounting, the workspace contains only
-// what the job wrote. The input directory is a second overlay.
+// rename files between all its directories. After unmounting, the workspace contains only what the job wrote. If the
+// working directory is not mounted, the overlay covers only the input directory.
 
 // CanMount reports whether this process may mount file systems.
 func CanMount() bool {
@@ -45,18 +45,29 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 	if err := os.MkdirAll(state, 0o700); err != nil {
 		return err
 	}
-	if p.MountWorkdir {
-		var lowers []string
-		for _, l := range p.Layers() {
-			lowers = append(lowers, l.lower())
+	var lowers []string
+	for i, l := range p.Layers() {
+		if !p.MountWorkdir && l != p.Inputs {
+			continue
 		}
-		mode := fastOverlay
-		if p.Durable {
-			mode = durableOverlay
-		}
-		if err := mountOverlay(d.path, d.path, state+"/workspace", mode, lowers, userns); err != nil {
+		dirs, err := l.lowers(p.MountWorkdir, p.MountInputs && l == p.Inputs)
+		if err != nil {
 			return err
 		}
+		at := string(l)
+		if userns != nil {
+			at = state + "/lower" + strconv.Itoa(i)
+			if err := mountMapped(string(l), at, userns); err != nil {
+				return fmt.Errorf("make an ID-mapped mount: %w", err)
+			}
+			defer detach(at) // the overlay keeps its own reference
+		}
+		for _, dir := range dirs {
+			lowers = append(lowers, at+dir)
+		}
+	}
+	if p.MountWorkdir {
+		return mountOverlay(d.path, d.path, state+"/work", lowers)
 	}
 	if !p.MountInputs {
 		return nil
@@ -70,39 +81,25 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 			return err
 		}
 	}
-	return mountOverlay(d.Inputs(), upper, state+"/inputs", fastOverlay, []string{p.Inputs.Files()}, userns)
+	return mountOverlay(d.Inputs(), upper, state+"/work", lowers)
 }
-
-// With "metacopy", chmod, rename and link leave a file's content in its layer. With "volatile", fsync does nothing, and
-// unmounting does not flush the whole file system.
-const (
-	fastOverlay    = "metacopy=on,volatile"
-	durableOverlay = "metacopy=off"
-)
 
 // optionEscaper quotes a path in the options of an overlay.
 var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
 
 // mountOverlay mounts an overlay at target. The `work` argument is the path at which it creates the overlayfs work
-// directory. With userns, it also creates a mount point next to that for each lower layer.
-func mountOverlay(target, upper, work, mode string, lowers []string, userns *os.File) error {
+// directory. With "metacopy", chmod, rename and link leave a file's content in its layer. With "volatile", fsync does
+// nothing, and unmounting does not flush the whole file system.
+func mountOverlay(target, upper, work string, lowers []string) error {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		return err
 	}
 	names := make([]string, len(lowers))
 	for i, lower := range lowers {
-		if userns != nil {
-			mapped := work + "-lower" + strconv.Itoa(i)
-			if err := mountMapped(lower, mapped, userns); err != nil {
-				return fmt.Errorf("make an ID-mapped mount: %w", err)
-			}
-			defer detach(mapped) // the overlay keeps its own reference
-			lower = mapped
-		}
 		names[i] = optionEscaper.Replace(lower)
 	}
 	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=" + optionEscaper.Replace(upper) + ",workdir=" + optionEscaper.Replace(work) +
-		",redirect_dir=on,index=off," + mode
+		",redirect_dir=on,index=off,metacopy=on,volatile"
 	if err := unix.Mount("entropy", target, "overlay", unix.MS_NODEV|unix.MS_NOSUID, options); err != nil {
 		return fmt.Errorf("mount an overlay: %w", err)
 	}
@@ -136,9 +133,6 @@ func (d Dir) Unmount() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if last, err := os.Open(d.path); err == nil { // dropping the last reference to a durable overlay waits for the disk
-		defer func() { go last.Close() }()
-	}
 	detach(d.Inputs())
 	detach(d.path)
 	for _, e := range list {
@@ -153,7 +147,7 @@ func (d Dir) Retain(p *Plan, files []spool.File) error {
 	own, err := filepath.EvalSymlinks(d.path)
 	for i := 0; i < len(files) && err == nil; i++ {
 		switch f := &files[i]; {
-		case p.MountInputs && f.Root == own+"/inputs":
+		case p.MountInputs && !p.MountWorkdir && f.Root == own+"/inputs":
 			name := "retained-" + strconv.Itoa(i)
 			if err = copyOut(*f, own+"/"+name); err == nil {
 				f.Root, f.Name = own, name

@@ -25,6 +25,9 @@ const maxTemp = 36
 // tempDir is the subdirectory of the state directory that holds the temporary directories.
 const tempDir = "tmp"
 
+// innerTemp is the temporary directory in a mounted workspace.
+const innerTemp = "/T"
+
 // linkDirs lists the locations for a short symlink to a long directory, best first.
 var linkDirs = []string{"/tmp", "/var/tmp", "/dev/shm"}
 
@@ -38,7 +41,7 @@ type temps struct {
 
 func newTemps(state string) temps {
 	t := temps{dir: filepath.Join(state, tempDir), mode: 0o700}
-	if len(t.dir)+1+len(shortName("")) > maxTemp {
+	if len(t.dir)+1+len(shortName(""))+len(innerTemp) > maxTemp {
 		t.link = shortName(t.dir)
 	}
 	return t
@@ -64,13 +67,35 @@ func (r *Root) MakeTemp(id entropy.AssignmentID) (string, error) {
 	return filepath.Join(r.temps.name(), filepath.Base(path)), nil
 }
 
-// Temp returns the real, possibly long path of an assignment's temporary directory.
-func (r *Root) Temp(id entropy.AssignmentID) string { return r.temps.of(id) }
+// MakeInnerTemp makes a second temporary directory, inside the assignment's workspace, and returns a short name for it.
+// Call [Root.MakeTemp] first. The name leads through a symlink but does not end in one, which find and du would not follow.
+func (r *Root) MakeInnerTemp(id entropy.AssignmentID) (string, error) {
+	dir, link := r.Dir(id).path, r.temps.workspaceLink(id)
+	if err := errors.Join(unlessExists(os.Mkdir(dir+innerTemp, 0o700)), unlessExists(os.Symlink(dir, link))); err != nil {
+		return "", fmt.Errorf("make the temporary directory: %w", err)
+	}
+	return filepath.Join(r.temps.name(), filepath.Base(link), innerTemp), nil
+}
+
+// Temp returns the real, possibly long path of an assignment's temporary directory: the inner one, if it has one.
+func (r *Root) Temp(id entropy.AssignmentID) string {
+	if dir, err := os.Readlink(r.temps.workspaceLink(id)); err == nil {
+		return dir + innerTemp
+	}
+	return r.temps.of(id)
+}
 
 // RemoveTemp removes the temporary directory of an assignment and all that is in
 // it. It is not an error if it does not exist.
 func (r *Root) RemoveTemp(id entropy.AssignmentID) error {
-	path := r.temps.of(id)
+	err := r.removeTemp(r.temps.of(id))
+	if unix.Unlink(r.temps.workspaceLink(id)) == nil {
+		err = errors.Join(err, r.removeTemp(r.Dir(id).path+innerTemp))
+	}
+	return err
+}
+
+func (r *Root) removeTemp(path string) error {
 	if err := unix.Rmdir(path); err == nil || errors.Is(err, unix.ENOENT) {
 		return nil
 	}
@@ -81,6 +106,9 @@ func (r *Root) RemoveTemp(id entropy.AssignmentID) error {
 }
 
 func (t *temps) of(id entropy.AssignmentID) string { return t.dir + "/" + shortName(string(id)) }
+
+// workspaceLink returns the path of the symlink that [Root.MakeInnerTemp] creates.
+func (t *temps) workspaceLink(id entropy.AssignmentID) string { return t.of(id + innerTemp) }
 
 // sweep removes the listed directories except those in keep. It also removes this user's dangling symlinks to
 // deleted data directories.

@@ -29,9 +29,8 @@ var errRewritten = errors.New("it was rewritten while it was being copied")
 // each opened file, and can return an error to keep it from being copied.
 func (c *Copy) Snapshot(to *os.Root, written func(fs.FileInfo) bool, admit func(fs.FileInfo) error) error {
 	var files []entropy.Artifact
-	started := c.Start.index()
 	err := c.walk(func(root *os.Root, name string, info fs.FileInfo) error {
-		if !info.Mode().IsRegular() || c.Given[name] != nil && (!written(info) || started[name] == nil && c.asGiven(root, name, info)) {
+		if !info.Mode().IsRegular() || c.Given[name] != nil && !written(info) {
 			return nil
 		}
 		sum, err := "", errRewritten
@@ -53,25 +52,6 @@ func (c *Copy) Snapshot(to *os.Root, written func(fs.FileInfo) bool, admit func(
 	}
 	text, err := json.Marshal(s)
 	return cmp.Or(err, to.WriteFile(checkpointState, text, 0o600))
-}
-
-// asGiven reports whether a file has its submitted content and an old modification time. The ctime of a mounted file
-// also changes when the worker's cache links it into another tree.
-func (c *Copy) asGiven(root *os.Root, name string, info fs.FileInfo) bool {
-	if info.ModTime().After(c.Ready) {
-		return false
-	}
-	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	if opened, err := f.Stat(); err != nil || !opened.Mode().IsRegular() {
-		return false
-	}
-	hash := sha256.New()
-	_, err = io.CopyN(hash, f, info.Size())
-	return err == nil && hex.EncodeToString(hash.Sum(nil)) == c.Given[name].SHA256
 }
 
 // copyLive copies a file and returns its hash. A growing file, such as a log, is copied up to its initial size.

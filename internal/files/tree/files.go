@@ -76,14 +76,11 @@ func Copy(ctx context.Context, entries []Entry, from, to string, addMode uint32,
 }
 
 // HardLink fills an empty directory with hard links to the entries in another. It copies files that cannot be linked.
-// Every user can list the new subdirectories.
 func HardLink(entries []Entry, from, to string) (err error) {
 	for i := 0; i < len(entries) && err == nil; i++ {
 		switch e, name := &entries[i], to+"/"+entries[i].Path; {
 		case e.Kind == Dir:
-			if err = MakeDir(name); err == nil {
-				err = os.Chmod(name, 0o755) //nolint:gosec // the directory above restricts access
-			}
+			err = MakeDir(name)
 		case e.Kind == Link:
 			err = os.Symlink(e.Target, name)
 		case os.Link(from+"/"+e.Path, name) != nil:

@@ -192,9 +192,9 @@ func inputsFinding(t *supervisor.Trial) finding {
 	const subject, cost = "inputs", "each job copies its project once and its inputs twice, unless the file system has reflinks (XFS, Btrfs, APFS): "
 	switch t.Mounts {
 	case "shared":
-		return finding{subject, levelOK, "large inputs and projects are mounted from the cache, without a copy", ""}
+		return finding{subject, levelOK, "large inputs and projects are mounted from the cache; a job with --checkpoint gets one copy", ""}
 	case "private":
-		return finding{subject, levelWarn, "jobs with --checkpoint or in Docker copy their files, because the worker's mounts are private; other jobs copy nothing",
+		return finding{subject, levelWarn, "actors and jobs in Docker copy their files, because the worker's mounts are private",
 			"remove Protect* and Private* settings from the worker's systemd unit"}
 	case "":
 		return finding{subject, levelWarn, cost + "the supervisor is of an earlier release",
