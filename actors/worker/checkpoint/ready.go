@@ -20,7 +20,7 @@ func (d Dir) readyEntries() (names []string, err error) {
 	err = d.within(func(work *os.Root) error {
 		list, err := jobfs.ReadDir(work, readyDir)
 		if err != nil {
-			if info, statErr := work.Lstat(readyDir); statErr == nil && !info.IsDir() {
+			if info, statErr := work.Lstat(readyDir); statErr == nil && info.Mode()&(fs.ModeDir|fs.ModeSymlink) == 0 {
 				return fs.ErrNotExist
 			}
 			return err
