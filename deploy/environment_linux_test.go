@@ -47,7 +47,9 @@ func jobsHaveLimitsAndNoCapabilities(m machine) {
 	const limits = ` bash -c 'ulimit -Sn; ulimit -Hn; ulimit -Sl; ulimit -Hl; ulimit -Hs'`
 	want := m.run("sudo systemd-run -qP -p LimitNOFILE=131072 -p LimitMEMLOCK=infinity -p LimitSTACK=infinity" + limits)
 	m.run(asAlice+"entropy run --"+limits, "(?m)^"+want+"$")
-	m.run(asAlice+"entropy run --image localhost/small --"+limits, "(?m)^"+want+"$")
+	const memlock = ` bash -c 'ulimit -l'` // a container keeps the runtime's limit on open files
+	want = m.run("sudo systemd-run -qP -p LimitMEMLOCK=infinity" + memlock)
+	m.run(asAlice+"entropy run --image localhost/small --"+memlock, "(?m)^"+want+"$")
 }
 
 func apptainerRuns(m machine) {

@@ -32,6 +32,7 @@ type Rules struct {
 	Unfit        string           `json:"unfit,omitempty"`         // why the node takes no jobs, if a check fails
 	ContactError string           `json:"contact_error,omitempty"` // why the latest registration or heartbeat failed, if it did
 	RuntimeDown  string           `json:"runtime_down,omitempty"`  // the container runtime that should work but does not, if any
+	RuntimeError string           `json:"runtime_error,omitempty"` // why the installed container runtimes do not work, if none does
 }
 
 func (n *Node) rules() Rules {
@@ -39,8 +40,9 @@ func (n *Node) rules() Rules {
 	r.ContactError, _ = n.contactError.Load().(string)
 	if rt := n.runtime(); rt != nil {
 		r.Containers = rt.Kind
-	} else {
+	} else if n.wantsRuntime() {
 		r.RuntimeDown = n.expectedRuntime()
+		r.RuntimeError, _ = n.exec.runtimeError.Load().(string)
 	}
 	return r
 }

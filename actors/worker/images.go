@@ -5,7 +5,9 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
@@ -110,7 +112,11 @@ func (n *Node) recordRuntime() {
 // findRuntime probes for a working container runtime, and reports whether it has changed.
 func (n *Node) findRuntime(ctx context.Context) (changed bool) {
 	found, err := container.Find(ctx, n.conf.ContainerRuntime, n.conf.ContainerArgs, container.Command)
-	if ctx.Err() != nil || found.Equal(n.exec.images.Load()) {
+	if ctx.Err() != nil {
+		return false
+	}
+	n.noteRuntimeError(err)
+	if found.Equal(n.exec.images.Load()) {
 		return false
 	}
 	n.exec.images.Store(found)
@@ -123,6 +129,27 @@ func (n *Node) findRuntime(ctx context.Context) (changed bool) {
 	}
 	n.recordRuntime()
 	return true
+}
+
+// noteRuntimeError reports a new error of [container.Find] in the log and to worker doctor. It omits runtimes that are
+// not installed.
+func (n *Node) noteRuntimeError(err error) {
+	var causes []string
+	var joined interface{ Unwrap() []error }
+	if errors.As(err, &joined) {
+		for _, cause := range joined.Unwrap() {
+			if !errors.Is(cause, exec.ErrNotFound) {
+				causes = append(causes, cause.Error())
+			}
+		}
+	}
+	text := strings.Join(causes, "; ")
+	if last, _ := n.exec.runtimeError.Swap(text).(string); last != text {
+		n.exec.rulesDue.Store(true)
+		if last == "" && n.runtime() == nil { // findRuntime logs the loss of a working runtime
+			n.log.Warn("container images cannot be run", slog.String("cause", text))
+		}
+	}
 }
 
 // watchRuntime probes the container runtime periodically. If it appears or disappears, the node registers again to

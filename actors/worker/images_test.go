@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -164,4 +165,19 @@ func TestRestartWithAHungRuntime(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.awaitDone(t, job)
+}
+
+// A runtime that has never worked is reported, unlike those that are not installed.
+func TestRuntimeErrorIsReported(t *testing.T) {
+	rt := containertest.Fake(t)
+	rt.Set(t, containertest.Down, "")
+	t.Setenv("PATH", filepath.Dir(rt.Program))
+	var log strings.Builder
+	n := &Node{conf: Config{ContainerRuntime: container.Auto}, exec: new(remote), log: slog.New(slog.NewTextHandler(&log, nil))}
+	n.findRuntime(t.Context())
+	n.findRuntime(t.Context())
+	const want = "docker does not work: Cannot connect to the Docker daemon"
+	if got := n.exec.runtimeError.Load(); got != want || strings.Count(log.String(), want) != 1 || !n.exec.rulesDue.Load() {
+		t.Errorf("error %q, log:\n%s", got, &log)
+	}
 }

@@ -51,10 +51,11 @@ type remote struct {
 	fresh    bool              // no supervisor was running when the agent started
 	left     grantqueue.Report // the grants that an earlier agent left waiting
 
-	images      atomic.Pointer[container.Runtime] // the container runtime; nil while none works
-	lastRuntime atomic.Pointer[container.Runtime] // the container runtime that worked last
-	probeDue    atomic.Bool                       // the probe at startup timed out
-	rulesDue    atomic.Bool                       // the supervisor is new, and does not have the node's rules yet
+	images       atomic.Pointer[container.Runtime] // the container runtime; nil while none works
+	lastRuntime  atomic.Pointer[container.Runtime] // the container runtime that worked last
+	probeDue     atomic.Bool                       // the probe at startup timed out
+	runtimeError atomic.Value                      // a string; see Rules.RuntimeError
+	rulesDue     atomic.Bool                       // the supervisor does not have the node's current rules
 
 	mu       sync.Mutex
 	client   *supervisor.Client   // nil while no supervisor is connected

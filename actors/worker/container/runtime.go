@@ -179,7 +179,7 @@ func (r *Runtime) podman(host string) (rootless bool, err error) {
 		return false, fmt.Errorf("cannot parse podman's host information: %w", err)
 	}
 	if !h.Security.Rootless && !h.ServiceIsRemote && confinedRoot() { // podman info works, but no container would start
-		return false, errors.New("podman needs all of root's capabilities; set CapabilityBoundingSet=~ in the worker's systemd unit")
+		return false, errors.New("podman needs all of root's capabilities; set CapabilityBoundingSet=~ and NoNewPrivileges=no in the worker's systemd unit")
 	}
 	r.Lacks = ""
 	for _, c := range []string{"memory", "cpu", "pids"} {

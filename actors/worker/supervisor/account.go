@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
+	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
@@ -69,12 +69,12 @@ type variable struct{ name, value string }
 
 // workerVariables returns the variables that every process gets from the worker's environment, so that the operator
 // controls them.
-func workerVariables() []jobenv.Variable {
-	return slices.DeleteFunc([]jobenv.Variable{
+func workerVariables() []container.Variable {
+	return slices.DeleteFunc([]container.Variable{
 		{Name: "PATH", Value: firstText(os.Getenv("PATH"), DefaultPath)},
 		{Name: "LANG", Value: os.Getenv("LANG")},
 		{Name: "TZ", Value: firstText(os.Getenv("TZ"), localZone("/etc/localtime"))},
-	}, func(v jobenv.Variable) bool { return v.Value == "" })
+	}, func(v container.Variable) bool { return v.Value == "" })
 }
 
 // localZone returns the machine's time zone name, such as Europe/Berlin, from the symlink /etc/localtime.

@@ -41,10 +41,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 
 // inherited returns the umask and the soft stack limit that the job's process starts with.
 func (it *StartItem) inherited() (umask int, stack uint64, known bool) {
-	in := it.Inherits
-	if in == nil {
-		in = inheritanceOf(os.Getpid())
-	}
+	in := it.inheritance()
 	if in == nil {
 		return 0, 0, false
 	}

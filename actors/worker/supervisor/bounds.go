@@ -32,7 +32,7 @@ type warden struct {
 	other chan func() // runs functions on a thread with the opposite no_new_privs setting to the caller's; nil until needed
 	tame  bool        // the caller's thread has no_new_privs set
 	hard  bool        // this process can raise its hard limits again, so it can lower them for its children
-	umask int         // that of the launcher's next children
+	umask int         // the umask for the processes that the launcher starts
 
 	usual, now int // default and current oom_score_adj; if usual is 0, it is left alone
 }

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -72,7 +73,7 @@ func (r *run) contain(job *jobenv.Environment) (program, error) {
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		spec.Env = append(spec.Env, container.Variable{Name: name, Value: vars[name]})
 	}
-	if err := job.Contain(&spec, rt, r.dir.Path(), func() jobenv.Users { return r.imageUsers(&spec) }); err != nil {
+	if err := job.Contain(&spec, rt, r.dir.Path(), func() jobenv.Image { return r.inspectImage(&spec) }); err != nil {
 		return program{}, workerFault(err)
 	}
 	r.mu.Lock()
@@ -82,8 +83,8 @@ func (r *run) contain(job *jobenv.Environment) (program, error) {
 	return program{path: rt.Program, argv: argv, env: env}, nil
 }
 
-// imageUsers returns the users of the run's image. It gives up when the run is stopped.
-func (r *run) imageUsers(spec *container.Run) jobenv.Users {
+// inspectImage describes the run's image. It gives up when the run is stopped.
+func (r *run) inspectImage(spec *container.Run) jobenv.Image {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
@@ -93,7 +94,11 @@ func (r *run) imageUsers(spec *container.Run) jobenv.Users {
 		case <-ctx.Done():
 		}
 	}()
-	return r.e.containers.images.Users(ctx, r.e.containers.client(r.item.Runtime), spec)
+	image, err := r.e.containers.images.Inspect(ctx, r.e.containers.client(r.item.Runtime), spec)
+	if err != nil && ctx.Err() == nil {
+		r.e.log.Warn("cannot read an image's users and groups, so the job will not see them", slog.String("image", spec.Image), slog.Any("error", err))
+	}
+	return image
 }
 
 // boxDir returns the container path for one of Entropy's ENTROPY_*_DIR variables.

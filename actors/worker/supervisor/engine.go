@@ -23,7 +23,6 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/homes"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
@@ -110,9 +109,9 @@ type Engine struct {
 	bootID       string
 	jobs         string // parent of the jobs' workspaces; "" means the state directory
 	users        *runas.Pool
-	account      account           // the default account for jobs
-	login        []jobenv.Variable // see workerVariables
-	shortageWait time.Duration     // how long a run waits out a resource shortage
+	account      account              // the default account for jobs
+	login        []container.Variable // see workerVariables
+	shortageWait time.Duration        // how long a run waits out a resource shortage
 
 	copying sync.Mutex
 	copied  bool // this executable has been copied for jobs to run; see ownFile

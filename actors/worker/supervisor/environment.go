@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 )
@@ -14,7 +15,10 @@ import (
 func (r *run) jobEnvironment() *jobenv.Environment {
 	it := &r.item
 	job := &jobenv.Environment{Account: it.As, Unlisted: it.As.Own || it.As.Allotted, ManagedHome: it.As.Allotted,
-		Limits: jobenv.Limits(it.Limits), Rlimits: it.Inherits.rlimits(), Devices: it.GPUs}
+		Limits: jobenv.Limits(it.Limits), Devices: it.GPUs}
+	if it.Assignment.Spec.Image != "" { // a process inherits them
+		job.Rlimits = it.inheritance().rlimits()
+	}
 	user := r.e.account
 	if it.As.UID != 0 {
 		user = account{name: it.As.Name, shell: it.As.Shell}
@@ -34,7 +38,7 @@ func (r *run) nameAccount(job *jobenv.Environment) (userdb.Namespace, error) {
 	if job.ManagedHome {
 		listed.Home = r.item.As.Home // all of the account's jobs share the entry, and a guest has another HOME
 	}
-	namespace, err := r.e.names.Add(string(r.item.Assignment.AssignmentID), &listed)
+	namespace, err := r.e.names.Add(string(r.item.Assignment.AssignmentID), &listed, r.setupGroup)
 	if isShortage(err) {
 		return 0, workerFault(err)
 	}
@@ -48,9 +52,9 @@ func (r *run) nameAccount(job *jobenv.Environment) (userdb.Namespace, error) {
 func (r *run) environ(job *jobenv.Environment) []string {
 	spec := r.withEnvironment()
 	env := make([]string, 0, len(spec.Env)+16)
-	paths := []jobenv.Variable{{Name: "TMPDIR", Value: r.temp}, {Name: "SHELL", Value: job.Account.Shell}}
+	paths := []container.Variable{{Name: "TMPDIR", Value: r.temp}, {Name: "SHELL", Value: job.Account.Shell}}
 	if a := &r.item.Assignment; job.ManagedHome && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
-		paths = append(paths, jobenv.Variable{Name: "XDG_CACHE_HOME", Value: r.item.As.Home + "/.cache"})
+		paths = append(paths, container.Variable{Name: "XDG_CACHE_HOME", Value: r.item.As.Home + "/.cache"})
 	}
 	for _, v := range slices.Concat(jobenv.Login(&job.Account), paths, r.e.login) {
 		if _, own := spec.Env[v.Name]; !own {

@@ -85,7 +85,18 @@ func (w *startRequest) forkExec(fds []int) launcherReply {
 		w.Attr.Files = w.Attr.Files[:last]
 	}
 	pid, err := w.start()
+	if fault, ok := errors.AsType[ownFault](err); ok {
+		return launcherReply{Errno: errnoOf(fault.error), SetnsFailed: true}
+	}
 	return launcherReply{PID: pid, Errno: errnoOf(err)}
+}
+
+// startError returns the error of a failed start.
+func (r *launcherReply) startError() error {
+	if r.SetnsFailed {
+		return workerFault(fmt.Errorf("enter a mount namespace: %w", r.Errno))
+	}
+	return r.Errno
 }
 
 // start starts the process in its mount namespace. For another account, the caller must be locked to its thread for good.

@@ -20,6 +20,14 @@ func (in *Inheritance) equal(other *Inheritance) bool {
 	return other != nil && in.Umask == other.Umask && slices.Equal(in.Limits, other.Limits)
 }
 
+// inheritance returns the job's umask and limits, or nil if this system does not report them.
+func (it *StartItem) inheritance() *Inheritance {
+	if it.Inherits != nil {
+		return it.Inherits
+	}
+	return inheritanceOf(os.Getpid())
+}
+
 // rlimits returns the limits by resource number, or nil if in is nil.
 func (in *Inheritance) rlimits() []unix.Rlimit {
 	if in == nil {

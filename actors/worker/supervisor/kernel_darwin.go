@@ -46,8 +46,6 @@ func pipeEnds() (ends [2]int, err error) {
 
 func withShortName(dir string, f func(name string) error) error { return withLink(dir, f) }
 
-func hiddenFile() (*os.File, error) { return unnamedFile() }
-
 func peerOf(socket int) (uid int, err error) {
 	cred, err := unix.GetsockoptXucred(socket, unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
 	if err != nil {

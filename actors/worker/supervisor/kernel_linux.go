@@ -80,15 +80,6 @@ func withShortName(dir string, f func(name string) error) error {
 	return f("/proc/self/fd/" + strconv.Itoa(int(d.Fd())))
 }
 
-// hiddenFile returns an anonymous in-memory file.
-func hiddenFile() (*os.File, error) {
-	fd, err := unix.MemfdCreate("output", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), "output"), nil
-}
-
 // peerOf returns the UID of the process at the other end of a socket.
 func peerOf(socket int) (uid int, err error) {
 	cred, err := unix.GetsockoptUcred(socket, unix.SOL_SOCKET, unix.SO_PEERCRED)

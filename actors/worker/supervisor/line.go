@@ -69,6 +69,8 @@ type launcherReply struct {
 	Errno  syscall.Errno
 	Status unix.WaitStatus
 	Usage  unix.Rusage
+
+	SetnsFailed bool // Errno comes from entering the mount namespace, not from the job's program
 }
 
 // memoryOf returns the raw memory of a message. This is safe because both ends run the same executable.

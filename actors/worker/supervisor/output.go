@@ -1,12 +1,15 @@
 package supervisor
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,12 +21,16 @@ import (
 // The supervisor cannot use os/exec for this, because it would mistake that child for an orphan and reap it.
 func (c *children) output(ctx context.Context, argv []string) (container.Output, error) {
 	var none container.Output
-	stdout, stderr, err := twoFiles()
+	stdout, finishStdout, err := captureStream()
 	if err != nil {
 		return none, err
 	}
-	defer stdout.Close()
-	defer stderr.Close()
+	defer finishStdout()
+	stderr, finishStderr, err := captureStream()
+	if err != nil {
+		return none, err
+	}
+	defer finishStderr()
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return none, err
@@ -59,37 +66,34 @@ func (c *children) output(ctx context.Context, argv []string) (container.Output,
 	if status.Exited() {
 		code = status.ExitStatus()
 	}
-	return container.Output{Stdout: content(stdout), Stderr: content(stderr), Code: code}, nil
+	return container.Output{Stdout: finishStdout(), Stderr: finishStderr(), Code: code}, nil
 }
 
-// twoFiles returns two anonymous files for output. Unlike pipes, they can be read without waiting for every process
-// that has inherited them.
-func twoFiles() (a, b *os.File, err error) {
-	for _, f := range []**os.File{&a, &b} {
-		made, ferr := hiddenFile()
-		if ferr != nil {
-			err = errors.Join(err, fmt.Errorf("create the job's output file: %w", ferr))
-			continue
-		}
-		*f = made
-	}
-	if err != nil && a != nil {
-		a.Close()
-	}
-	return a, b, err
-}
+// maxHelperOutput is how many bytes a helper program can write to a stream before it gets SIGPIPE.
+const maxHelperOutput = 1 << 20
 
-// unnamedFile returns an unlinked temporary file.
-func unnamedFile() (*os.File, error) {
-	f, err := os.CreateTemp("", "entropy-")
+// captureStream returns a pipe for a helper's output. finish closes it and returns the first [container.MaxOutput]
+// bytes, without waiting for other processes that have inherited the pipe.
+func captureStream() (w *os.File, finish func() string, err error) {
+	r, w, err := os.Pipe()
 	if err != nil {
-		return nil, err
+		return nil, nil, fmt.Errorf("create a pipe for a program's output: %w", err)
 	}
-	return f, os.Remove(f.Name())
-}
-
-func content(f *os.File) string {
-	b := make([]byte, container.MaxOutput)
-	n, _ := f.ReadAt(b, 0) // io.EOF is expected
-	return string(b[:n])
+	var text bytes.Buffer
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer r.Close()
+		if _, err := io.CopyN(&text, r, maxHelperOutput); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		}
+		if raw, err := r.SyscallConn(); err == nil { // read the rest, until EOF or EAGAIN
+			_ = raw.Control(func(fd uintptr) { _, _ = io.CopyN(&text, socket(fd), container.MaxOutput) })
+		}
+	})
+	return w, sync.OnceValue(func() string {
+		w.Close()
+		_ = r.SetReadDeadline(time.Now()) // fails if the reader has finished
+		reader.Wait()
+		return string(text.Next(container.MaxOutput))
+	}), nil
 }

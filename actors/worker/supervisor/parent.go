@@ -94,7 +94,7 @@ func (p *parent) start(w *startRequest, a *entropy.Assignment) (int, *launcher, 
 		}
 		return 0, h, err
 	case r.reply.Errno != 0:
-		return 0, nil, r.reply.Errno
+		return 0, nil, r.reply.startError()
 	}
 	return r.reply.PID, h, nil
 }

@@ -7,20 +7,8 @@ import (
 	"testing"
 )
 
-// This tests the macOS replacements for in-memory files and for paths that refer to open directories.
+// This tests the macOS replacement for paths that refer to open directories.
 func TestPlainFiles(t *testing.T) {
-	f, err := unnamedFile()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.WriteString("said"); err != nil || content(f) != "said" {
-		t.Errorf("it has %q: %v", content(f), err)
-	}
-	if _, err := os.Stat(f.Name()); !os.IsNotExist(err) {
-		t.Errorf("it has a name: %v", err)
-	}
-
 	deep := t.TempDir() + "/" + strings.Repeat("d", 120)
 	if err := os.Mkdir(deep, 0o700); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
 // proves W-6: killing a job or its leftover processes does not harm the jobs that run in the same slot afterward.
@@ -36,7 +37,7 @@ func TestKilledPlaceIsNotLentAgain(t *testing.T) {
 func TestPipeIsReset(t *testing.T) {
 	var s slots
 	defer s.close()
-	b, err := s.get()
+	b, err := s.get(new(runas.Account))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func TestPipeIsReset(t *testing.T) {
 	_ = b.out.w.Chmod(0) // this fails on macOS
 	b.vacant = true
 	s.put(b)
-	if b, err = s.get(); err != nil {
+	if b, err = s.get(new(runas.Account)); err != nil {
 		t.Fatal(err)
 	}
 	defer b.close()

@@ -35,6 +35,8 @@ type run struct {
 	dir  workspace.Dir
 	temp string // its TMPDIR
 
+	setupGroup int // the GID that may read the tenant's environments; 0 if the run needs none
+
 	place     *place // its reusable directories; nil if they cannot be reused
 	untouched bool   // it has ended without modifying its directories
 

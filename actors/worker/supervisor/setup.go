@@ -89,6 +89,7 @@ func (r *run) admitToEnvironment() error {
 	defer r.e.builds.mu.Unlock()
 	gid, err := r.plan.Setup.Environment.Admit(r.item.As.UID != 0)
 	if gid != 0 {
+		r.setupGroup = gid
 		r.item.As.Groups = append(slices.Clip(r.item.As.Groups), gid)
 	}
 	return err

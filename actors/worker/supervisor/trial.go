@@ -39,7 +39,7 @@ type Trial struct {
 	Mounts     string `json:"mounts,omitempty"`
 	MountError string `json:"mount_error,omitempty"`
 
-	Nameless string `json:"nameless,omitempty"` // why the accounts that the worker creates have no names; "" if they do
+	NameError string `json:"name_error,omitempty"` // why the accounts that the worker creates have no names; "" if they do
 
 	Told json.RawMessage `json:"told,omitempty"` // the settings that the agent last sent with Client.Tell
 }
@@ -97,7 +97,7 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 	t.Lack, t.Why = e.slots.lacks()
 	t.Mounts, t.MountError = e.tryMount()
 	if err := e.names.Check(); err != nil {
-		t.Nameless = err.Error()
+		t.NameError = err.Error()
 	}
 	if told := e.told.Load(); told != nil {
 		t.Told = *told

@@ -28,12 +28,12 @@ const (
 )
 
 // Contain applies the environment to a container, except where the operator's arguments or c.Env decide otherwise.
-// It writes the container's user database to dir, which only the worker may modify. It calls imageUsers if it needs
-// the image's own database.
-func (e *Environment) Contain(c *container.Run, rt *container.Runtime, dir string, imageUsers func() Users) error {
-	l := &e.Limits
-	c.Flags = slices.Concat(e.accessFlags(rt), rt.Limit(l.Memory, int64(l.CPU), int64(l.Processes)), e.rlimitFlags(rt))
-	if size := e.sharedMemory(); size > 0 && len(arguments(rt, "--shm-size", "--ipc", "--pod")) == 0 && !mounts(rt, "/dev/shm") {
+// It writes the container's user database to dir, which only the worker may modify. It calls image only if the
+// container's user may need a name.
+func (e *Environment) Contain(c *container.Run, rt *container.Runtime, dir string, image func() Image) error {
+	l, defaults := &e.Limits, readDefaults(rt)
+	c.Flags = slices.Concat(e.accessFlags(rt), rt.Limit(l.Memory, int64(l.CPU), int64(l.Processes)), e.rlimitFlags(rt, defaults.ulimits))
+	if size := e.sharedMemory(); size > 0 && needsShmSize(rt, defaults.ipc) {
 		c.Flags = append(c.Flags, fmt.Sprint("--shm-size=", size))
 	}
 	if e.Account.UID != 0 {
@@ -42,25 +42,32 @@ func (e *Environment) Contain(c *container.Run, rt *container.Runtime, dir strin
 	if rt.SetsUser() || cmp.Or(c.User, rt.User) == containerRoot {
 		return nil // the image names that user, and has its home directory
 	}
-	return e.addAccount(c, rt, dir, imageUsers())
+	return e.addAccount(c, rt, dir, image())
+}
+
+// needsShmSize reports whether a container has its own /dev/shm, whose size the operator has not set.
+func needsShmSize(rt *container.Runtime, defaultIPC string) bool {
+	private := slices.Contains([]string{"", "private", "shareable"}, cmp.Or(lastArgument(rt, "--ipc"), defaultIPC))
+	return private && len(arguments(rt, "--shm-size", "--pod")) == 0 && !mounts(rt, "/dev/shm")
 }
 
 // addAccount gives the container's user a name and a home directory, unless the image does.
-func (e *Environment) addAccount(c *container.Run, rt *container.Runtime, dir string, image Users) error {
+func (e *Environment) addAccount(c *container.Run, rt *container.Runtime, dir string, image Image) error {
 	a := e.Account
 	if a.UID == 0 {
 		a.UID, a.GID = os.Geteuid(), os.Getegid()
 	}
-	if runas.Entry(string(image[0]), 2, strconv.Itoa(a.UID)) != nil && !e.ManagedHome {
+	if runas.Entry(string(image.Users[0]), 2, strconv.Itoa(a.UID)) != nil && !e.ManagedHome {
 		return nil
 	}
 	if a.Home, a.Shell = ContainerTemp, "/bin/sh"; e.ManagedHome {
 		a.Home = containerHome
 		c.Mounts = append(c.Mounts, container.Mount{Source: e.Account.Home, Target: a.Home})
 	}
+	a.Home = cmp.Or(image.Home, a.Home) // it may hold packages or models
 	for _, v := range Login(&a) {
 		if !slices.ContainsFunc(c.Env, func(own container.Variable) bool { return own.Name == v.Name }) {
-			c.Env = append(c.Env, container.Variable(v))
+			c.Env = append(c.Env, v)
 		}
 	}
 	for i, entry := range userdb.Entries(&a) {
@@ -69,7 +76,7 @@ func (e *Environment) addAccount(c *container.Run, rt *container.Runtime, dir st
 			continue
 		}
 		source := filepath.Join(dir, filepath.Base(target))
-		if err := cmp.Or(os.WriteFile(source, append(userdb.Terminated(image[i]), entry...), 0o644), os.Chmod(source, 0o644)); err != nil {
+		if err := cmp.Or(os.WriteFile(source, append(userdb.WithFinalNewline(image.Users[i]), entry...), 0o644), os.Chmod(source, 0o644)); err != nil {
 			return fmt.Errorf("write the container's %s: %w", target, err)
 		}
 		c.Mounts = append(c.Mounts, container.Mount{Source: source, Target: target, ReadOnly: true})
@@ -91,26 +98,50 @@ func (e *Environment) accessFlags(rt *container.Runtime) []string {
 	return flags
 }
 
-// rlimitFlags returns the flags that give a container the rlimits of a process.
-func (e *Environment) rlimitFlags(rt *container.Runtime) (flags []string) {
-	if len(e.Rlimits) == 0 || rt.Kind != container.Podman && rt.User == containerRoot && os.Geteuid() != 0 {
-		return nil // a rootless daemon refuses limits above its own, which are unknown
+// rlimits returns the limits to set on a container, by name. It includes an inherited limit only if that is
+// infinite, because any other value might be below the runtime's default.
+func (e *Environment) rlimits(rt *container.Runtime) map[string]unix.Rlimit {
+	limits := map[string]unix.Rlimit{}
+	size := uint64(e.Limits.FileSize)
+	rootlessDaemon := rt.Kind != container.Podman && rt.User == containerRoot && os.Geteuid() != 0 // it cannot raise limits
+	if len(e.Rlimits) > 0 && !rootlessDaemon {
+		for name, resource := range map[string]int{"memlock": unix.RLIMIT_MEMLOCK, "stack": unix.RLIMIT_STACK} {
+			if l := e.Rlimits[resource]; l.Cur == unix.RLIM_INFINITY {
+				limits[name] = l
+			}
+		}
+		if e.Limits.Tame {
+			limits["core"] = unix.Rlimit{Max: e.Rlimits[unix.RLIMIT_CORE].Max}
+		}
+		size = min(size, e.Rlimits[unix.RLIMIT_FSIZE].Max)
 	}
-	files, core, size := e.Rlimits[unix.RLIMIT_NOFILE], e.Rlimits[unix.RLIMIT_CORE], e.Rlimits[unix.RLIMIT_FSIZE]
-	files.Cur = files.Max // images expect more than a shell's 1024
-	if e.Limits.Tame {
-		core.Cur = 0
+	if size > 0 {
+		limits["fsize"] = unix.Rlimit{Cur: size, Max: size}
 	}
-	if most := min(uint64(e.Limits.FileSize), size.Max); most > 0 {
-		size = unix.Rlimit{Cur: most, Max: most}
+	return limits
+}
+
+// rlimitFlags returns the --ulimit flags. Any such flag makes podman drop all its defaults, so they are repeated.
+func (e *Environment) rlimitFlags(rt *container.Runtime, defaults []string) (flags []string) {
+	format := func(name string, l unix.Rlimit) string {
+		return fmt.Sprintf("%s=%d:%d", name, int64(l.Cur), int64(l.Max)) // infinity becomes -1
+	}
+	var values []string // the first for each name applies
+	for name, l := range e.rlimits(rt) {
+		values = append(values, format(name, l))
 	}
 	operator := arguments(rt, "--ulimit")
-	for name, l := range map[string]unix.Rlimit{
-		"nofile": files, "core": core, "fsize": size, "memlock": e.Rlimits[unix.RLIMIT_MEMLOCK], "stack": e.Rlimits[unix.RLIMIT_STACK],
-		"nproc": withinPIDs(e.Rlimits[unix.RLIMIT_NPROC]), // with any --ulimit, podman ignores default_ulimits, and may ask for more than it can get
-	} {
-		if !slices.ContainsFunc(operator, func(v string) bool { return v == "host" || strings.Contains(v, name+"=") }) {
-			flags = append(flags, fmt.Sprintf("--ulimit=%s=%d:%d", name, int64(l.Cur), int64(l.Max))) // infinity becomes -1
+	if len(values) == 0 || slices.Contains(slices.Concat(operator, defaults), "host") {
+		return nil
+	}
+	values = append(values, defaults...)
+	if rt.Kind == container.Podman && len(e.Rlimits) > 0 { // without its built-in default, it may ask for more than it can get
+		values = append(values, format("nproc", withinPIDs(e.Rlimits[unix.RLIMIT_NPROC])))
+	}
+	for _, value := range values {
+		name, _, _ := strings.Cut(value, "=")
+		if !slices.ContainsFunc(slices.Concat(operator, flags), func(v string) bool { return strings.Contains(v, name+"=") }) {
+			flags = append(flags, "--ulimit="+value)
 		}
 	}
 	slices.Sort(flags)
@@ -138,6 +169,14 @@ func arguments(rt *container.Runtime, names ...string) (values []string) {
 		}
 	}
 	return values
+}
+
+// lastArgument returns the effective value of one of the operator's flags, or "".
+func lastArgument(rt *container.Runtime, name string) string {
+	if values := arguments(rt, name); len(values) > 0 {
+		return values[len(values)-1]
+	}
+	return ""
 }
 
 // mounts reports whether the operator's arguments name a path, as a mount does. Runtimes reject two mounts at one path.

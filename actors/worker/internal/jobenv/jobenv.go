@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/device"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
@@ -20,7 +21,7 @@ type Environment struct {
 	ManagedHome bool
 
 	Limits  Limits
-	Rlimits []unix.Rlimit // inherited from the worker, by resource number; nil if unknown. Limits override them.
+	Rlimits []unix.Rlimit // the worker's, by resource number; nil if unknown or if the job is a process
 	Devices device.Grant
 }
 
@@ -33,12 +34,9 @@ type Limits struct {
 	Tame      bool           // no new privileges, and no core dumps by default
 }
 
-// Variable is an environment variable.
-type Variable struct{ Name, Value string }
-
 // Login returns the variables that identify an account. A job's own variables override them.
-func Login(a *runas.Account) []Variable {
-	return []Variable{{"HOME", a.Home}, {"USER", a.Name}, {"LOGNAME", a.Name}}
+func Login(a *runas.Account) []container.Variable {
+	return []container.Variable{{Name: "HOME", Value: a.Home}, {Name: "USER", Value: a.Name}, {Name: "LOGNAME", Value: a.Name}}
 }
 
 // sharedMemory returns how many bytes the job can put in /dev/shm, or 0 if that is unknown.

@@ -13,7 +13,7 @@ type DB struct{}
 func New(string) *DB { return new(DB) }
 
 // Add fails.
-func (*DB) Add(string, *runas.Account) (Namespace, error) { return 0, errors.ErrUnsupported }
+func (*DB) Add(string, *runas.Account, int) (Namespace, error) { return 0, errors.ErrUnsupported }
 
 // Check fails.
 func (*DB) Check() error { return errors.ErrUnsupported }

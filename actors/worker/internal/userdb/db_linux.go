@@ -2,6 +2,7 @@ package userdb
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,9 +16,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// maxAge is how long a namespace takes new jobs. Keeping it for ever would keep file systems busy that the host has
-// unmounted, if the host's mounts do not propagate.
-const maxAge = 2 * time.Second
+// expiryInterval is how often the current namespace is checked. An idle one is dropped, because it would keep file
+// systems busy that the host has unmounted, if the host's mounts do not propagate.
+const expiryInterval = 2 * time.Second
 
 // DB holds the accounts of one worker's running jobs. It is safe for concurrent use.
 type DB struct {
@@ -43,8 +44,8 @@ type member struct {
 func New(dir string) *DB { return &DB{dir: dir, jobs: map[string]member{}} }
 
 // Add lists a job's account until [DB.Remove], and returns the namespace to start its processes in.
-// It replaces the job's earlier account.
-func (db *DB) Add(job string, a *runas.Account) (Namespace, error) {
+// It replaces the job's earlier account. It also names setupGroup, the GID of the tenant's environments, unless that is 0.
+func (db *DB) Add(job string, a *runas.Account, setupGroup int) (Namespace, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.remove(job)
@@ -52,6 +53,9 @@ func (db *DB) Add(job string, a *runas.Account) (Namespace, error) {
 		return 0, err
 	}
 	m := member{Entries(a), db.current}
+	if setupGroup != 0 {
+		m.entries[1] += fmt.Sprintf("setup%d:x:%[1]d:\n", setupGroup)
+	}
 	db.jobs[job] = m
 	m.in.users++
 	if err := cmp.Or(db.tables[0].add(m.entries[0]), db.tables[1].add(m.entries[1])); err != nil {
@@ -91,7 +95,7 @@ func (db *DB) prepare() error {
 		return err
 	}
 	// Mounts propagate only if the host shares them, as systemd does. Elsewhere, it takes a new namespace to see them.
-	if changed, _ := unix.Poll([]unix.PollFd{{Fd: int32(db.mounts), Events: unix.POLLPRI}}, 0); changed != 0 {
+	if changed, _ := unix.Poll([]unix.PollFd{{Fd: int32(db.mounts), Events: unix.POLLPRI}}, 0); changed != 0 && db.current.stale() {
 		db.retire(db.current)
 	}
 	if db.current == nil {
@@ -100,13 +104,22 @@ func (db *DB) prepare() error {
 			return err
 		}
 		db.current, db.live, n.users = n, append(db.live, n), 1
-		time.AfterFunc(maxAge, func() {
-			db.mu.Lock()
-			defer db.mu.Unlock()
-			db.retire(n)
-		})
+		db.expireLater(n)
 	}
 	return db.sync()
+}
+
+// expireLater retires n once it is idle or stale.
+func (db *DB) expireLater(n *view) {
+	time.AfterFunc(expiryInterval, func() {
+		db.mu.Lock()
+		defer db.mu.Unlock()
+		if n == db.current && n.users > 1 && !n.stale() {
+			db.expireLater(n)
+		} else {
+			db.retire(n)
+		}
+	})
 }
 
 // retire stops giving n to new jobs.

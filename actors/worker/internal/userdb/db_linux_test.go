@@ -50,7 +50,7 @@ func onOwnHost(t *testing.T, f func(db *DB)) {
 
 // start adds a job, and returns a function that reads files as the job does.
 func start(t *testing.T, db *DB, job string, uid int) func(path string) string {
-	namespace, err := db.Add(job, &runas.Account{UID: uid, GID: uid, Name: fmt.Sprint("u", uid), Home: "/h", Shell: "/bin/sh"})
+	namespace, err := db.Add(job, &runas.Account{UID: uid, GID: uid, Name: fmt.Sprint("u", uid), Home: "/h", Shell: "/bin/sh"}, 0)
 	must(t, err)
 	return func(path string) string {
 		var content []byte
@@ -114,13 +114,39 @@ func TestLaterMountsReachJobs(t *testing.T) {
 	})
 }
 
+func TestSharedMountsNeedNoNewNamespace(t *testing.T) {
+	onOwnHost(t, func(db *DB) {
+		must(t, unix.Mount("", "/run", "", unix.MS_SHARED, ""))
+		for i := range 20 {
+			dir := fmt.Sprint("/run/", i)
+			must(t, os.Mkdir(dir, 0o755), unix.Mount("test", dir, "tmpfs", 0, ""), os.WriteFile(dir+"/file", []byte("x"), 0o644))
+			if start(t, db, dir, i+1)(dir+"/file") == "" {
+				t.Fatalf("the job does not see %s", dir)
+			}
+		}
+		if len(db.live) != 1 {
+			t.Errorf("%d namespaces", len(db.live))
+		}
+	})
+}
+
+func TestSetupGroupHasAName(t *testing.T) {
+	onOwnHost(t, func(db *DB) {
+		_, err := db.Add("a", &runas.Account{UID: 1, GID: 1, Name: "u1"}, 99)
+		must(t, err)
+		if got := start(t, db, "b", 2)(Files[1]); !strings.Contains(got, "\nsetup99:x:99:\n") {
+			t.Errorf("groups:\n%s", got)
+		}
+	})
+}
+
 func BenchmarkStart(b *testing.B) {
 	testenv.Root(b, "create mount namespaces")
 	db := New(b.TempDir())
 	defer db.Close()
 	runtime.LockOSThread()
 	for b.Loop() {
-		namespace, err := db.Add("a", &runas.Account{UID: 61184, GID: 61184, Name: "job61184"})
+		namespace, err := db.Add("a", &runas.Account{UID: 61184, GID: 61184, Name: "job61184"}, 0)
 		must(b, err, namespace.Within(func() error { return nil }))
 		db.Remove("a")
 	}

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
 const threadNamespace = "/proc/thread-self/ns/mnt"
+
+const nscdDir = "/var/run/nscd"
 
 // hostNamespace is the mount namespace that this process started in; nil until it is needed.
 var hostNamespace atomic.Pointer[os.File]
@@ -80,11 +83,40 @@ type view struct {
 	fd      Namespace
 	mounted [2]*os.File // the table files that cover Files
 	users   int
+	origin  string // the hostState that it was copied from
+}
+
+// stale reports whether the host may have changed in a way that has not reached n, which may be nil.
+func (n *view) stale() bool { return n == nil || n.origin == "" || n.origin != hostState() }
+
+// hostState describes the parts of the host that a view does not follow: the mounts whose parent is not shared, and
+// nscd's directory. It returns "" after an error.
+func hostState() string {
+	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
+	if err != nil {
+		return ""
+	}
+	lines, shared := strings.Split(string(mounts), "\n"), map[string]bool{}
+	for _, line := range lines {
+		fields, _, _ := strings.Cut(line, " - ")
+		id, _, _ := strings.Cut(fields, " ")
+		shared[id] = strings.Contains(fields, " shared:")
+	}
+	var nscd unix.Stat_t
+	_ = unix.Stat(nscdDir, &nscd) // most hosts have none
+	state := fmt.Appendln(nil, nscd.Ino)
+	for _, line := range lines {
+		_, rest, _ := strings.Cut(line, " ")
+		if parent, _, _ := strings.Cut(rest, " "); !shared[parent] {
+			state = append(state, line...)
+		}
+	}
+	return string(state)
 }
 
 // newView copies the host's namespace. It has the requirements of [Namespace.Within].
 func newView() (*view, error) {
-	n := new(view)
+	n := &view{origin: hostState()}
 	return n, withinHost(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return sysctlLimit("create a mount namespace", err)
@@ -93,7 +125,7 @@ func newView() (*view, error) {
 			return fmt.Errorf("separate the jobs' mounts from the host's: %w", err)
 		}
 		// The C library would accept nscd's answer that the account does not exist.
-		if err := unix.Mount("entropy", "/var/run/nscd", "tmpfs", unix.MS_RDONLY, ""); err != nil && err != unix.ENOENT {
+		if err := unix.Mount("entropy", nscdDir, "tmpfs", unix.MS_RDONLY, ""); err != nil && err != unix.ENOENT {
 			return fmt.Errorf("hide nscd: %w", err)
 		}
 		fd, err := unix.Open(threadNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)

@@ -32,7 +32,7 @@ func (t *table) sync() error {
 	if err != nil {
 		return err
 	}
-	content = Terminated(content)
+	content = WithFinalNewline(content)
 	start := len(content)
 	for _, r := range t.rows {
 		content = append(content, r.line...)

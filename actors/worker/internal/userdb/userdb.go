@@ -29,8 +29,8 @@ func Entries(a *runas.Account) [2]string {
 	return [2]string{fmt.Sprintf("%s:x:%d:%d::%s:%s\n", a.Name, a.UID, a.GID, home, a.Shell), fmt.Sprintf("%s:x:%d:\n", a.Name, a.GID)}
 }
 
-// Terminated returns a file's content with a final newline, so that entries can be appended.
-func Terminated(content []byte) []byte {
+// WithFinalNewline returns a file's content with a final newline, so that entries can be appended.
+func WithFinalNewline(content []byte) []byte {
 	if len(content) == 0 || bytes.HasSuffix(content, []byte("\n")) {
 		return slices.Clip(content)
 	}

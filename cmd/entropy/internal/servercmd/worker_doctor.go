@@ -48,7 +48,7 @@ func workerDoctorCommand(a *cli.App) *cobra.Command {
 			all = append(all, finding{"supervisor", levelWarn, "its jobs run under the supervisor of an earlier release, so a shutdown can fail them for good",
 				"drain the worker, and resume it when its jobs have ended; an idle worker replaces its supervisor"})
 		}
-		all = append(all, examineNames(data, x.Trial.Nameless)...)
+		all = append(all, examineNames(data, x.Trial.NameError)...)
 		if !x.Running {
 			if u, ok := systemd.Own(a.Env).UnitOf(data); ok {
 				all[0].Advice = "start its service with: " + u.Manager.Advice("systemctl", "start", u.Name)
@@ -216,8 +216,11 @@ func commandsFinding(r *worker.Rules) finding {
 }
 
 func imagesFinding(r *worker.Rules) finding {
+	if r.RuntimeError != "" && r.RuntimeDown == "" {
+		return finding{"images", levelWarn, r.RuntimeError, "fix that (docs/jobs/containers.md), or start the worker with --container-runtime none"}
+	}
 	if r.RuntimeDown != "" {
-		return finding{"images", levelWarn, r.RuntimeDown + " is not working", alarms.RuntimeHint(r.RuntimeDown)}
+		return finding{"images", levelWarn, strings.TrimSuffix(r.RuntimeDown+" is not working: "+r.RuntimeError, ": "), alarms.RuntimeHint(r.RuntimeDown)}
 	}
 	if r.Containers == "" {
 		return finding{"images", levelOK, "not supported: no working container runtime was found, or it is disabled", ""}
