@@ -155,6 +155,8 @@ func TestUserAccountsWithAnOlderRelease(t *testing.T) {
 	bed.Until("entropy policy set %s", uids)
 	bed.Sh("%s policy set --no-requeue", program.Previous(t, "22915cdb")) // it does not know the range, which must stay
 	bed.Worker("w1", lasting+uids).Await("accepts no new jobs")
+	bed.Sh("entropy submit --id next -- true")
+	bed.Until("entropy explain next | grep 'w1 takes no new jobs until'")
 	bed.Sh("entropy cancel long")
 	runAs(bed, "control/admin", "", "test -O ~; echo ~ | grep entropy-homes/e-default-")
 }
