@@ -20,7 +20,8 @@ import (
 // leaves programs alone that only link MPI. An mpirun inside a task replaces the variables with its own.
 
 const (
-	mpiRefusal = "srun: error: the command uses MPI, but srun cannot connect its tasks; start it with mpirun, or add --mpi=none for independent copies"
+	mpiRefusal = "srun: error: the command uses MPI, but srun cannot connect its tasks; start it with mpirun. " +
+		"For independent copies, use srun --mpi=none, followed by env -u SLURM_STEP_ID for Open MPI 4"
 
 	mpiNamespace = "entropy-srun-" // followed by the key
 	// mpiGreeting limits the first message of a connection, in bytes. A PMIx greeting includes a credential.

@@ -267,7 +267,12 @@ func (b *batchJob) dirNames() []string {
 	return []string{b.dir}
 }
 
+var homePath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"=<>:])((?:~|\$HOME|\$\{HOME\})/\w[\w.-]*)`)
+
 func (b *batchJob) warnOfOwnPath() {
+	if m := homePath().FindSubmatch(b.text); m != nil {
+		b.a.Notef("warning: the script names %s, which is on the worker and not in the copy; files written there do not come back", m[1])
+	}
 	for _, dir := range b.dirNames() {
 		if who := shipped.NamedBy(&b.sub.Spec, b.text, dir); who != "" {
 			b.a.Notef("warning: %s names %s, which is not the copy; files written there do not come back. Use relative paths, or $SLURM_SUBMIT_DIR in the script",
