@@ -55,6 +55,9 @@ func jobsHaveLimitsAndNoCapabilities(m machine) {
 func apptainerRuns(m machine) {
 	m.run(asAlice+`entropy run -- sh -ec 'PATH=/opt/tools/apptainer/bin:$PATH; echo mine >~/note; ssh -G lab-1 | grep "^user "
 		apptainer exec --hostname inside /srv/small.sif sh -c "id -un; cat ~/note /proc/sys/kernel/hostname"'`, `user e-alice`, `e-alice\S+\nmine\ninside`)
+	m.run(asAlice+`head -c 16M /dev/zero >mounted; for input in "" --input=mounted; do entropy run $input -- sh -ec 'PATH=/opt/tools/apptainer/bin:$PATH
+		apptainer exec -B $TMPDIR /srv/small.sif sh -ec "echo temporary >$TMPDIR/t; cat $TMPDIR/t >$ENTROPY_ARTIFACT_DIR/a"
+		cat $ENTROPY_ARTIFACT_DIR/a'; done`, "(?s)temporary.*temporary")
 }
 
 func jobsFollowTheHost(m machine) {
@@ -62,7 +65,8 @@ func jobsFollowTheHost(m machine) {
 	m.until("entropy logs follows | grep begun")
 	m.run("sudo useradd newcomer; sudo mount -t tmpfs late /mnt; echo mounted >/mnt/late")
 	m.until("entropy logs follows | grep mounted")
-	m.fails("getent passwd | grep alice")
+	m.fails("grep alice /etc/passwd")
+	m.run("sudo ls -l /var/lib/entropy-homes", `e-alice-\w+ +e-alice-\w+ `)
 }
 
 func forwardReachesAJob(m machine) {

@@ -56,6 +56,9 @@ func (r *run) environ(job *jobenv.Environment) []string {
 	if a := &r.item.Assignment; job.ManagedHome && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
 		paths = append(paths, container.Variable{Name: "XDG_CACHE_HOME", Value: r.item.As.Home + "/.cache"})
 	}
+	if job.Unlisted && r.e.jobs != "" { // Apptainer passes TMPDIR and the ENTROPY_*_DIR variables on, so it must mount their directories
+		paths = append(paths, container.Variable{Name: "APPTAINER_MOUNT", Value: `type=bind,"src=` + r.e.jobs + `","dst=` + r.e.jobs + `"`})
+	}
 	for _, v := range slices.Concat(jobenv.Login(&job.Account), paths, r.e.login) {
 		if _, own := spec.Env[v.Name]; !own {
 			env = append(env, v.Name+"="+v.Value)

@@ -75,6 +75,7 @@ func Open(conf Config) (*Store, error) {
 	}
 	for _, a := range s.Recorded() {
 		s.Use(a) // its jobs may have run since it was last measured
+		s.publish(a)
 	}
 	return s, nil
 }
@@ -174,5 +175,6 @@ func (s *Store) checkAndRecord(a jobs.Account) error {
 	if recorded != a {
 		return fmt.Errorf("UID %d belonged to another user or cluster on this worker; remove that UID's home and other files there, and then delete %s", a.UID, file)
 	}
+	s.publish(a)
 	return nil
 }

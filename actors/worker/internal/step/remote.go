@@ -32,7 +32,7 @@ const (
 // isLocal reports whether the named environment variable has a separate value on each node.
 func (j *Job) isLocal(name string) bool {
 	return strings.HasPrefix(name, "ENTROPY_") || slices.Contains(gpuVariables, name) || name == "HOME" && j.Copy ||
-		slices.Contains([]string{"TMPDIR", "GLOO_SOCKET_IFNAME", "SLURM_JOB_GPUS", "SLURM_CPUS_ON_NODE"}, name)
+		slices.Contains([]string{"TMPDIR", "APPTAINER_MOUNT", "GLOO_SOCKET_IFNAME", "SLURM_JOB_GPUS", "SLURM_CPUS_ON_NODE"}, name)
 }
 
 // RecordEnvironment notes the variables that the script starts with, so that srun can tell which

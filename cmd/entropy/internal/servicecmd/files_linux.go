@@ -73,6 +73,7 @@ func (m *machine) chooseAccounts(worker service) error {
 		m.app.Notef("warning: this container lacks the UIDs %s, so each job gets a temporary account; for lasting ones, see docs/security/job-isolation.md", uids)
 		return nil
 	}
+	m.app.Notef("each user's jobs get an account of their own; if users have logins on this host, consider RUN_AS=submitter in %s", m.settingsFile(worker.Name))
 	return m.setVariable(worker.Name, "RUN_AS", "user-account")
 }
 
