@@ -18,10 +18,11 @@ import (
 // The overlay takes the inode from the stub, and the content from the same path in the directory below.
 //
 // The first job that mounts a layer creates these directories in it. They are not synced, so they count for one boot.
+// Nor do they count in a copy of the layer, where a stub that has lost its attribute would read as zeros.
 //
-//	mounts/<boot>/scratch/stubs/scratch   stubs for the layer's files
-//	mounts/<boot>/inputs/files/inputs     hard links to those files, under the name of the input directory
-//	mounts/<boot>/inputs/stubs/inputs     stubs for those links
+//	mounts/<key>/scratch/stubs/scratch   stubs for the layer's files
+//	mounts/<key>/inputs/files/inputs     hard links to those files, under the name of the input directory
+//	mounts/<key>/inputs/stubs/inputs     stubs for those links
 
 // maxMountedPath is the length of the longest path that an overlay can rename, with the kernel's default redirect_max.
 const maxMountedPath = 256 - len("/"+scratchDir+"/")
@@ -41,7 +42,11 @@ func (l Layer) lowers(workdir, inputs bool) (dirs []string, err error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return nil, fmt.Errorf("lock %s: %w", l, err)
 	}
-	at := "/mounts/" + boot + "/"
+	var st unix.Stat_t
+	if err := unix.Fstat(int(lock.Fd()), &st); err != nil {
+		return nil, err
+	}
+	at := fmt.Sprintf("/mounts/%s-%x-%x/", boot, st.Dev, st.Ino)
 	if errors.Is(unix.Access(string(l)+at, unix.F_OK), unix.ENOENT) {
 		if err := removeAll(string(l) + "/mounts"); err != nil {
 			return nil, err
