@@ -22,11 +22,11 @@ import (
 // guest.
 
 const (
-	envStart   = "ENTROPY_RSH" // path of the ssh replacement, which takes a member and a command
-	startFile  = "rsh"         // the ssh replacement script; in member 0's TMPDIR, like the host files
-	mpiHosts   = "mpi-hosts"   // host file for Open MPI
-	mpichHosts = "mpich-hosts" // host file for MPICH
-	passFile   = "pass"        // credentials for this attempt, in every member's TMPDIR
+	envStart   = "ENTROPY_RSH"  // path of the ssh replacement, which takes a member and a command
+	startFile  = ".rsh"         // the ssh replacement script; in member 0's TMPDIR, like the host files
+	mpiHosts   = ".mpi-hosts"   // host file for Open MPI
+	mpichHosts = ".mpich-hosts" // host file for MPICH
+	passFile   = ".pass"        // credentials for this attempt, in every member's TMPDIR
 )
 
 // makePass writes a member's credentials and, on member 0, the ssh replacement and host files. The run's account owns

@@ -18,7 +18,7 @@ const (
 	envHostFile = "ENTROPY_HOSTFILE" // path of a file with one host per line
 	envAddress  = "ENTROPY_ADDRESS"  // this member's address
 	envPort     = "ENTROPY_PORT"     // this member's port
-	hostFile    = "hosts"            // name of the host file in TMPDIR
+	hostFile    = ".hosts"           // name of the host file in TMPDIR
 )
 
 // members returns a member's environment variables, including the rendezvous variables of torchrun, PyTorch and

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// stepsDir is the directory of package step, in the run's TMPDIR.
-const stepsDir = "/slurm"
+// stepsDir is the directory of package step, in the run's TMPDIR. It is hidden, because scripts run rm -rf $TMPDIR/*.
+const stepsDir = "/.slurm"
 
 // describe returns what srun and scontrol need to know about the job.
 func (j *Job) describe() step.Job {
