@@ -1643,6 +1643,11 @@ type Cancel = jobs.Cancel
 // See [jobs.Wake].
 type Wake = jobs.Wake
 
+// FileDelivery describes the files that a worker sends after an assignment has ended: the artifacts of a canceled job, and a job's changes to its project.
+//
+// See [jobs.FileDelivery].
+type FileDelivery = jobs.FileDelivery
+
 // DeleteFiles records the deletion of a finished job's files.
 //
 // See [jobs.DeleteFiles].

@@ -110,6 +110,9 @@ func (c *Client) Complete(ctx context.Context, r CompleteRequest) ([]CompletionR
 // StageArtifact implements [WorkerService]. It uploads r until EOF.
 func (c *Client) StageArtifact(ctx context.Context, u ArtifactUpload, r io.Reader) (int64, error) {
 	q := url.Values{"job": {string(u.JobID)}, "size": {strconv.FormatInt(u.Size, 10)}, "offset": {strconv.FormatInt(u.Offset, 10)}}
+	if u.Changes > 0 {
+		q.Set("changes", strconv.FormatInt(u.Changes, 10))
+	}
 	path := "/v1/worker/artifacts/" + url.PathEscape(string(u.AssignmentID)) + "/" + url.PathEscape(u.SHA256)
 	var reply Stored
 	err := c.upload(ctx, path, q, remaining(r), r, &reply)
@@ -205,6 +208,9 @@ func (c *Client) ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.Read
 	query := url.Values{"name": q.Names}
 	if q.Attempt != 0 {
 		query.Set("attempt", strconv.Itoa(q.Attempt))
+	}
+	if q.Changes {
+		query.Set("changes", "true")
 	}
 	if q.Skip > 0 {
 		query.Set("skip", strconv.Itoa(q.Skip))

@@ -76,6 +76,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply.Evacuations, reply.Conditions = true, true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	reply.SaveSchedules, reply.Ahead, reply.Attachments, reply.Grants = true, true, true, true
+	reply.FilesFollow = true
 	reply.Samples = s.cfg.Heard != nil
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
@@ -303,6 +304,9 @@ func checkCompletion(c *entropy.Completion) error {
 		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes",
 			entropy.MaxJobArtifacts, entropy.MaxResult)
 	}
+	if d := c.Delivery; d != nil && d.Changes != nil && (d.Changes.Size < 0 || len(c.Blobs) == 0 || c.Blobs[len(c.Blobs)-1].SHA256 != d.Changes.SHA256) {
+		return entropy.Errorf(entropy.CodeInvalid, "the changes of a delivery need a size, and their manifest as the last blob")
+	}
 	for _, a := range c.Artifacts {
 		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 || a.Replaces != "" && !entropy.ValidSHA256(a.Replaces) {
 			return entropy.Errorf(entropy.CodeInvalid, "artifact %q has an invalid name, sha256 or size", a.Name)
@@ -317,12 +321,14 @@ func (s *System) awaitVerdict(ctx context.Context, c *entropy.Completion, q es.Q
 	case "":
 		reply.Verdict, reply.Repeat, reply.Message = out.Decision.Verdict, out.Decision.Repeat, out.Decision.Message
 		s.checkpoints.Drop(out.Job)
+		reply.AwaitsFiles = out.Job != nil && out.Job.AwaitsFiles(c.AssignmentID)
 	case entropy.CodeForbidden, entropy.CodeInvalid:
 		reply.Verdict, reply.Message = entropy.VerdictRefused, err.Error()
 	default:
 		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
 	}
-	if len(c.Artifacts) > 0 && (reply.Verdict == entropy.VerdictAccepted || reply.Verdict == entropy.VerdictSuperseded) {
+	staged := len(c.Artifacts) > 0 || c.Delivery != nil
+	if staged && !reply.AwaitsFiles && (reply.Verdict == entropy.VerdictAccepted || reply.Verdict == entropy.VerdictSuperseded) {
 		s.cfg.Store.Discard(c.AssignmentID) // uploads that were not published are kept for inspection
 	}
 }

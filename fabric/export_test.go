@@ -84,6 +84,11 @@ const ReserveFile = retention.ReserveFile
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
+// ExpireChangesAt expires the changes of projects, as if it were the given time.
+func ExpireChangesAt(ctx context.Context, c *Control, now time.Time) error {
+	return c.retention.ExpireChanges(ctx, now)
+}
+
 // EmptyTrashAt removes from the disk the files that users have deleted, as if it were the given time.
 func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
 	return c.retention.EmptyTrash(ctx, now)

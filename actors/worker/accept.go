@@ -397,7 +397,7 @@ func (n *Node) startItem(a *entropy.Assignment, h halt) supervisor.StartItem {
 	item := supervisor.StartItem{Assignment: *a, Trust: n.slots.trust(a.AssignmentID),
 		MaxLog: n.conf.MaxLog, Note: strings.Trim(n.beginCheckpoints(a)+"; "+n.hiddenGPUs(a), "; "),
 		GPUs: n.grant(a), Limits: n.conf.Limits.of(a), Secrets: n.secretsOf(a.AssignmentID),
-		Key: n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0}
+		Key: n.keyOf(a.AssignmentID), Broken: h.why, Stopped: h.reason, SpoolsOutput: len(a.Spec.Secrets) == 0, FilesFollow: true}
 	n.confine(&item, a)
 	if item.As = n.accountOf(a); item.As.Allotted {
 		item.Slots, item.Note = n.conf.Slots, strings.Trim(item.Note+"; "+n.accounts.useHome(a), "; ")

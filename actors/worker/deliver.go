@@ -36,11 +36,13 @@ type result struct {
 	missing   []string       // hashes to upload; nil means all
 	losses    []string       // notes about output and checkpoints that its last upload could not store
 	wait      *retry.Backoff // backoff after a "retry" verdict
+	rejected  error          // why the control plane did not take the files that follow its completion
 
 	attaches bool                // its output and artifacts are attached to the completion
 	attached *entropy.Attachment // the attachment, loaded only while it is being reported
 
 	// Guarded by outbox.mu.
+	reported  bool               // its completion has a verdict, and its files follow
 	withdrawn entropy.Reason     // why the control plane no longer needs the result, or ""
 	interrupt context.CancelFunc // cancels the result's upload; nil until the upload begins
 	successor int                // the latest attempt that has waited for this result; see awaitSuccess
@@ -49,10 +51,11 @@ type result struct {
 
 // outbox holds the results that have been read from the spool and are waiting for the control plane's verdict.
 type outbox struct {
-	ready   *queue[*result] // ready to report
-	uploads *queue[*result] // have files to upload first
-	stopped *queue[*result] // like uploads, but for canceled jobs, with a time limit
-	room    chan struct{}   // semaphore with one token for each tracked result
+	ready     *queue[*result] // ready to report
+	uploads   *queue[*result] // have files to upload first
+	stopped   *queue[*result] // canceled jobs, which upload only their output first
+	following *queue[*result] // reported, with files to deliver
+	room      chan struct{}   // semaphore with one token for each tracked result
 
 	mu      sync.Mutex
 	tracked map[entropy.AssignmentID]*result
@@ -65,7 +68,7 @@ type outbox struct {
 func newOutbox() *outbox {
 	return &outbox{ready: newQueue[*result](), uploads: newQueue[*result](), stopped: newQueue[*result](), room: make(chan struct{}, maxTracked),
 		tracked: map[entropy.AssignmentID]*result{}, parked: map[entropy.AssignmentID]*result{},
-		replays: map[entropy.AssignmentID]bool{}}
+		replays: map[entropy.AssignmentID]bool{}, following: newQueue[*result]()}
 }
 
 // list returns the assignments whose results are being delivered.
@@ -110,7 +113,7 @@ func (o *outbox) setBacklog(held []entropy.Held) {
 	defer o.mu.Unlock()
 	o.owed, o.paid = map[entropy.AssignmentID]bool{}, make(chan struct{})
 	for _, h := range held {
-		if h.Spooled {
+		if r := o.tracked[h.AssignmentID]; h.Spooled && (r == nil || !r.reported) {
 			o.owed[h.AssignmentID] = true
 		}
 	}
@@ -178,7 +181,7 @@ func (o *outbox) awaitSuccess(a *entropy.Assignment) <-chan struct{} {
 	defer o.mu.Unlock()
 	for id, r := range o.tracked {
 		c := &r.exit.Completion
-		if c.JobID == a.JobID && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil && r.successor < a.Attempt {
+		if c.JobID == a.JobID && c.Outcome == entropy.OutcomeSucceeded && o.parked[id] == nil && !r.reported && r.successor < a.Attempt {
 			r.releaseSuccessor()
 			r.successor, r.answered = a.Attempt, make(chan struct{})
 			return r.answered
@@ -319,6 +322,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	for i, r := range batch {
 		items[i] = r.exit.Completion
 		items[i].Attached = r.attached
+		s.announceFiles(&items[i], &r.exit)
 		items[i].Decisive = items[i].Decisive && s.reg.Grants                // a control plane without grants refuses the field
 		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count the attempt as lost
 			items[i].Reason = entropy.ReasonPreempt
@@ -345,6 +349,10 @@ func (s *session) complete(batch []*result) (again []*result) {
 		delete(byID, reply.AssignmentID)
 		if final(reply.Verdict) {
 			s.n.noteDelivery(r, reply.Verdict)
+			if reply.AwaitsFiles {
+				s.n.out.follow(r)
+				continue
+			}
 			decided, verdicts = append(decided, r), append(verdicts, reply.Verdict)
 			continue
 		}

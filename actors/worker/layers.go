@@ -211,6 +211,7 @@ const tendInterval = 30 * time.Second
 // tendCache flushes and trims the cache until ctx ends.
 func (n *Node) tendCache(ctx context.Context) {
 	for retry.Sleep(ctx, tendInterval) == nil {
+		n.sweepKept()
 		n.cache.Trim()
 		if err := n.cache.Flush(); err != nil {
 			n.log.Warn("cannot flush the input cache", slog.Any("error", err))

@@ -198,11 +198,16 @@ func (l *link) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entro
 			if c.SpoolID == "" || c.CompletionSeq == 0 {
 				l.f.t.Errorf("the completion of %s has no spool ID or number", c.AssignmentID)
 			}
-			l.f.check.Spooled(&c)
+			if c.Delivery == nil {
+				l.f.check.Spooled(&c)
+			}
 		}
 	})
 	return call(ctx, l, "complete", r, (*actors.System).Complete, func(replies *[]entropy.CompletionReply) {
 		for i, reply := range *replies {
+			if r.Items[i].Delivery != nil {
+				continue
+			}
 			l.f.check.Completed(l.name, &r.Items[i], reply.Verdict)
 			a := l.f.byID[reply.AssignmentID]
 			if a.completes++; a.verdict == "" && final(reply.Verdict) {

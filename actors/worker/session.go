@@ -253,6 +253,7 @@ func (s *session) run(claiming context.Context) {
 	}
 	for range uploaders {
 		wg.Go(s.upload)
+		wg.Go(s.deliverFiles)
 	}
 	for range senders {
 		wg.Go(s.finishStopped)

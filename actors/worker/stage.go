@@ -44,6 +44,11 @@ var errAmended = errors.New("the result was replaced")
 // upload unfinished. Files that cannot be uploaded are removed from the result: it then returns errAmended, and
 // Node.pump delivers the amended result.
 func (s *session) stageAll(r *result) error {
+	if lost := s.hashArtifacts(&r.exit); s.ctx.Err() != nil {
+		return nil
+	} else if len(lost) > 0 {
+		return s.leaveOut(r, lost)
+	}
 	c := &r.exit.Completion
 	wanted := make(map[string]bool, len(c.Artifacts)) // keyed by hash, so that identical files are uploaded once
 	for _, a := range c.Artifacts {
@@ -140,6 +145,9 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 	c.Notes = slices.Clone(c.Notes)
 	for why, names := range names {
 		c.Notes = append(c.Notes, workspace.LeftOut(names, why))
+		if over(&r.exit) {
+			x.Unstored = workspace.LeftOut(names, why)
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), callTimeout)
 	defer cancel()
@@ -150,8 +158,7 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 	return errAmended
 }
 
-// stage uploads one artifact in pieces, resuming from the offset that the control plane reports. It reports whether
-// to continue with the next artifact.
+// stage uploads one artifact. It reports whether to continue with the next artifact.
 func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 	c, a := &x.Completion, x.Completion.Artifacts[i]
 	f, err := s.openArtifact(x, i)
@@ -159,13 +166,19 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		return false, err
 	}
 	defer f.Close()
+	return s.stageContent(entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: a.SHA256, Size: a.Size}, a.Name, f)
+}
+
+// stageContent uploads content in pieces, resuming from the offset that the control plane reports. It returns neither
+// done nor an error if the session has ended, or the control plane no longer takes the assignment's files.
+func (s *session) stageContent(a entropy.ArtifactUpload, name string, f io.ReaderAt) (done bool, _ error) {
 	wait, wrong := newBackoff(), 0
 	for offset := int64(0); s.ctx.Err() == nil; {
-		if fi, err := f.Stat(); err != nil || fi.Size() < a.Size {
+		if _, err := f.ReadAt(make([]byte, 1), max(a.Size-1, 0)); err != nil && a.Size > 0 { // the file was truncated
 			return false, unreadable(err)
 		}
 		n := s.n.pieces.of(min(artifactPiece, a.Size-offset))
-		staged, err := s.stagePiece(c, a, offset, io.NewSectionReader(f, offset, n))
+		staged, err := s.stagePiece(a, offset, io.NewSectionReader(f, offset, n))
 		if err != nil {
 			if _, err := io.Copy(io.Discard, io.NewSectionReader(f, offset, n)); err != nil { // the error came from the disk, not the network
 				return false, unreadable(err)
@@ -189,11 +202,11 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		case s.n.shrinkPieces(n, err):
 			continue
 		case code == entropy.CodeTooLarge:
-			s.n.logCallError("upload of artifact "+a.Name, err)
+			s.n.logCallError("upload of artifact "+name, err)
 			return false, err
 		case s.ctx.Err() == nil:
 			s.endIfStale(err)
-			s.n.logCallError("an artifact could not be uploaded yet: "+a.Name, err)
+			s.n.logCallError("an artifact could not be uploaded yet: "+name, err)
 		}
 		wait.Wait(s.ctx)
 	}
@@ -216,9 +229,9 @@ func (s *session) openArtifact(x *spool.Exit, i int) (*os.File, error) {
 	return nil, nil
 }
 
-func (s *session) stagePiece(c *entropy.Completion, a entropy.Artifact, offset int64, piece io.Reader) (int64, error) {
+func (s *session) stagePiece(u entropy.ArtifactUpload, offset int64, piece io.Reader) (int64, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, 10*callTimeout) // allow for very slow links
 	defer cancel()
-	return s.n.conf.Service.StageArtifact(ctx, entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID,
-		SHA256: a.SHA256, Size: a.Size, Offset: offset}, piece)
+	u.Offset = offset
+	return s.n.conf.Service.StageArtifact(ctx, u, piece)
 }

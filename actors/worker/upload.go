@@ -119,9 +119,11 @@ func permanentLogError(err error) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func (n *Node) workspaceOf(r *result) workspace.Dir {
-	if r.ex == executor(n.handlers) {
-		return n.handlers.root.Dir(r.exit.ID())
+func (n *Node) workspaceOf(r *result) workspace.Dir { return n.rootOf(r.ex).Dir(r.exit.ID()) }
+
+func (n *Node) rootOf(ex executor) *workspace.Root {
+	if ex == executor(n.handlers) {
+		return n.handlers.root
 	}
-	return n.exec.root.Dir(r.exit.ID())
+	return n.exec.root
 }

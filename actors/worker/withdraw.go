@@ -16,7 +16,7 @@ import (
 // fetched, and while their results are being uploaded.
 
 const (
-	// stoppedUploadTimeout limits the time for uploading the output and artifacts of a canceled or superseded attempt.
+	// stoppedUploadTimeout limits the time for uploading the output of a canceled or superseded attempt.
 	stoppedUploadTimeout = 10 * time.Second
 	// fetchCancelTimeout is how long to wait for a canceled fetch to return.
 	fetchCancelTimeout = 5 * time.Second
@@ -121,7 +121,7 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 	defer o.mu.Unlock()
 	for _, s := range stops {
 		r := o.tracked[s.AssignmentID]
-		if r == nil || r.withdrawn != "" || !unwanted(s.Reason, &r.exit) || r.exit.Completion.Outcome == entropy.OutcomeStopped {
+		if r == nil || r.withdrawn != "" || r.reported || r.exit.Completion.Outcome == entropy.OutcomeStopped || !unwanted(s.Reason, &r.exit) {
 			continue
 		}
 		r.withdrawn = s.Reason
@@ -134,12 +134,15 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 }
 
 // amendWithdrawn rewrites the result of an attempt that was canceled or superseded during delivery. The new result says
-// that the attempt was stopped, and has no files. Node.pump then delivers it.
+// that the attempt was stopped, and a superseded one has no artifacts. Node.pump then delivers it.
 func (n *Node) amendWithdrawn(r *result) {
 	x := r.exit
-	x.Files, x.Checkpoint = nil, false
+	x.Checkpoint = false
 	c := &x.Completion
-	c.Outcome, c.Reason, c.Message, c.Artifacts, c.Result = entropy.OutcomeStopped, r.withdrawn, "stopped while its results were being uploaded", nil, nil
+	c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeStopped, r.withdrawn, "stopped while its results were being uploaded", nil
+	if r.withdrawn != entropy.ReasonCancel {
+		x.Files, c.Artifacts = nil, nil
+	}
 	for wait := newBackoff(); n.out.current(r); {
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		err := r.ex.amend(ctx, x)
@@ -173,7 +176,7 @@ func (s *session) sending(r *result) (*session, func()) {
 	return &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}, cancel
 }
 
-// finishStopped uploads the output and artifacts of canceled and superseded attempts. They have their own queue and a
+// finishStopped uploads the output of canceled and superseded attempts. They have their own queue and a
 // time limit, so that they are reported promptly.
 func (s *session) finishStopped() {
 	for {
@@ -189,27 +192,23 @@ func (s *session) finishStopped() {
 		ctx, cancel := context.WithTimeout(s.ctx, stoppedUploadTimeout)
 		u := &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}
 		u.finishLogs(r)
-		err := u.stageAll(r)
 		late := ctx.Err() != nil
 		cancel()
 		switch {
 		case s.ctx.Err() != nil:
 			s.n.out.stopped.put(r)
 			return
-		case errors.Is(err, errAmended):
 		case late && !s.n.connected(began): // the control plane is unreachable, so the completion could not be reported either
 			s.n.out.stopped.put(r)
-		case len(r.exit.Files) > 0 && err != nil:
-			s.giveUp(r, err.Error())
-		case len(r.exit.Files) > 0 && late:
-			s.giveUp(r, "the upload exceeded the limit of "+stoppedUploadTimeout.String()+" for a canceled job")
+		case len(r.exit.Files) > 0 && !s.reg.FilesFollow: // an older control plane takes artifacts only before the completion
+			s.n.out.uploads.put(r)
 		default:
 			s.n.out.ready.put(r)
 		}
 	}
 }
 
-// over reports whether an attempt was canceled or superseded, so that only the fact that it ended still matters.
+// over reports whether an attempt was canceled or superseded, so that its end is reported before its artifacts.
 func over(x *spool.Exit) bool {
 	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason, x)
 }

@@ -49,5 +49,23 @@ func TestCancelBesideTheRun(t *testing.T) {
 		if got := f.output(b, "stdout"); got != "said\n" {
 			t.Errorf("the log of a canceled job: %q", got)
 		}
+		f.fault = nil
 	})
+	if got := f.awaitFiles(t, b).Artifacts; len(got) != 1 {
+		t.Errorf("the artifacts that followed the cancel: %+v", got)
+	}
+}
+
+// proves J-14: a cancel ends a job whose artifacts are being hashed, and they still follow.
+func TestCancelDuringCollection(t *testing.T) {
+	f := newFabric(t)
+	f.startNode(Config{Exec: true})
+	spec := script("dd if=/dev/null of=endless bs=1048576 seek=1000000") // a sparse terabyte
+	spec.Artifacts = []string{"endless"}
+	a := f.submit("a", spec)
+	f.await(t, "the collection", func() bool { return len(f.lastHeld) == 1 && f.lastHeld[0].Phase == entropy.PhaseFiles })
+	f.cancel(a)
+	if j := f.awaitState(t, a, entropy.Canceled); !j.AwaitsFiles(a.id) {
+		t.Errorf("%+v", j.LastAttempt())
+	}
 }

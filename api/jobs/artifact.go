@@ -33,6 +33,8 @@ type ArtifactQuery struct {
 	Attempt int      // 0 selects the job's result; otherwise the number of an unsuccessful attempt
 	Names   []string // empty means all
 	Skip    int      // number of leading artifacts to skip
+	// Changes makes Names the hashes of content in FileDelivery.Changes, which only the job's owner and admins may read.
+	Changes bool
 }
 
 // Select returns the artifacts of j that match the query, or CodeNotFound for an unknown attempt or name.

@@ -93,6 +93,8 @@ type Registered struct {
 	Ahead bool `json:"ahead,omitempty"`
 	// Attachments means that completions may carry an [Attachment].
 	Attachments bool `json:"attachments,omitempty"`
+	// FilesFollow means that completions may set FilesFollow and Delivery.
+	FilesFollow bool `json:"files_follow,omitempty"`
 	// Samples means that heartbeats may carry a [Sample], completions may carry a summary of the samples, and the control
 	// plane responds to [PhaseReady].
 	Samples bool `json:"samples,omitempty"`
@@ -236,6 +238,12 @@ type Completion struct {
 	// Attached carries a small result inline to avoid separate uploads, if Registered.Attachments. The verdict is
 	// VerdictReupload if it cannot be stored.
 	Attached *Attachment `json:"attached,omitempty"`
+	// FilesFollow announces a second completion, which has a Delivery.
+	FilesFollow bool `json:"files_follow,omitempty"`
+	// Delivery marks the second completion of an assignment, which only adds Artifacts and the changes to the project.
+	// Blobs lists the staged content of those changes, without names.
+	Delivery *FileDelivery `json:"delivery,omitempty"`
+	Blobs    []Artifact    `json:"blobs,omitempty"`
 }
 
 // Attachment holds a job's complete output and artifacts, sent inline with its [Completion].
@@ -280,7 +288,8 @@ type CompletionReply struct {
 	Verdict      Verdict           `json:"verdict"`
 	Repeat       bool              `json:"repeat,omitempty"` // the completion is a duplicate and gets the same verdict
 	Message      string            `json:"message,omitempty"`
-	Missing      []string          `json:"missing,omitempty"` // hashes to upload again
+	Missing      []string          `json:"missing,omitempty"`      // hashes to upload again
+	AwaitsFiles  bool              `json:"awaits_files,omitempty"` // the worker must still deliver the files that it announced
 }
 
 // ArtifactUpload identifies a chunk of an artifact that is being uploaded.
@@ -290,6 +299,7 @@ type ArtifactUpload struct {
 	SHA256       string
 	Size         int64 // size of the whole artifact
 	Offset       int64 // offset of the chunk's first byte
+	Changes      int64 // for a blob of a project's changes: their size so far, including this blob; otherwise 0
 }
 
 // LogUpload identifies a chunk of a job's output.

@@ -249,6 +249,8 @@ type Attempt struct {
 	Members      []JobMember       `json:"members,omitempty"`   // members of a multi-node job, by rank; the other fields describe member 0
 	Waited       string            `json:"waited,omitempty"`    // why the job waited before this attempt; "" after a short wait
 	Artifacts    []Artifact        `json:"artifacts,omitempty"` // files from an unsuccessful attempt; not part of the job's result
+	// Deliveries has an entry for each of the attempt's assignments whose files follow its end.
+	Deliveries []FileDelivery `json:"deliveries,omitempty"`
 }
 
 // AttemptEnd is the way in which an attempt ended.

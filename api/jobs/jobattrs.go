@@ -56,6 +56,8 @@ type JobAttrs struct {
 	Actor        *actorlog.ActorAttrs `json:"actor,omitempty"`
 	Outcome      Outcome              `json:"outcome,omitempty"` // evidence: the outcome that the worker reported
 	Answer       Verdict              `json:"answer,omitempty"`  // evidence: the verdict sent to the worker
+	// Delivery announces files at the end of an assignment. A later evidence event records their arrival.
+	Delivery *FileDelivery `json:"delivery,omitempty"`
 }
 
 // Cause is the reason why a lease ended without a completion.

@@ -50,7 +50,7 @@ const (
 	JobReprioritized    = "job.reprioritized"
 	JobUnblocked        = "job.unblocked"     // the dependencies are met, but the start time is in the future
 	JobLateFailure      = "job.late_failure"  // a lost attempt turned out to have failed
-	JobEvidence         = "job.evidence"      // a completion was recorded but not applied
+	JobEvidence         = "job.evidence"      // a completion was recorded but not applied, or its files arrived
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
 	// JobRefunded means that attempts no longer count against the retry limits: a loss was part of an outage, the job
 	// has made progress since, or a failure was the worker's fault.

@@ -55,6 +55,9 @@ func (j *Job) Apply(e JobEvent) error {
 	} else {
 		j.apply(&e)
 	}
+	if e.Attrs.Delivery != nil {
+		j.applyDelivery(&e.Attrs)
+	}
 	if j.Actor != nil || e.Attrs.Actor != nil {
 		j.applyActor(&e)
 	}

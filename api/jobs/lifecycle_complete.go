@@ -40,6 +40,12 @@ func (c Complete) decide(j *Job, now time.Time) (Decision, error) {
 	if err := c.normalize(); err != nil {
 		return Decision{}, err
 	}
+	if c.Delivery != nil {
+		return c.deliver(j, t, now), nil
+	}
+	if j.Spec.ArtifactsOn == ArtifactsOnSuccess && (c.Outcome != OutcomeSucceeded || j.CancelRequested) {
+		c.FilesFollow = false
+	}
 	if len(t.Members) > 0 {
 		return c.completeMember(j, t, now)
 	}
@@ -102,7 +108,7 @@ func (c Complete) acceptWithoutAck(j *Job, now time.Time) (Decision, error) {
 func (c *Complete) attrs() JobAttrs {
 	return JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Outcome: c.Outcome, Reason: c.Reason, Message: plain.Cut(c.Message),
 		ExitCode: c.ExitCode, Signal: plain.Cut(c.Signal), Usage: c.Usage, Notes: cutNotes(c.Notes),
-		Artifacts: c.Artifacts, SpoolID: plain.Cut(c.SpoolID), CompletedSeq: c.CompletionSeq}
+		Artifacts: c.Artifacts, SpoolID: plain.Cut(c.SpoolID), CompletedSeq: c.CompletionSeq, Delivery: c.announced()}
 }
 
 // silentSince returns when the attempt was last known to be running. It returns nil unless the worker missed the

@@ -18,7 +18,9 @@ func (c *Complete) evidence(j *Job, answer Verdict, now time.Time) Decision {
 			a.SilentSince = t.Members[t.Member(c.AssignmentID)].SilentSince
 		}
 	}
-	a.Late = t != nil && j.wantsLateFiles(t)
+	if a.Late = t != nil && j.wantsLateFiles(t); !a.Late {
+		a.Delivery = nil
+	}
 	if a.Late && j.State.Terminal() && c.Outcome == OutcomeSucceeded {
 		a.Notes = cutNotes(append([]string{lateSuccessNote}, c.Notes...))
 	}
@@ -37,14 +39,14 @@ func (j *Job) wantsLateFiles(t *Attempt) bool {
 }
 
 // MayAccept returns nil while the assignment's artifacts and logs are worth storing: its completion could still be
-// accepted, or it is the lost last attempt of a failed or canceled job. Otherwise it returns CodeSuperseded,
-// CodeForbidden or CodeNotFound.
+// accepted, its files are in transit, or it is the lost last attempt of a failed or canceled job. Otherwise it returns
+// CodeSuperseded, CodeForbidden or CodeNotFound.
 func (j *Job) MayAccept(id core.AssignmentID, w core.WorkerID) error {
 	t, err := j.ownedAttempt(id, w)
 	if err != nil {
 		return err
 	}
-	if j.Holds(id) || j.wantsLateFiles(t) {
+	if j.Holds(id) || j.wantsLateFiles(t) || j.AwaitsFiles(id) {
 		return nil
 	}
 	return core.Errorf(core.CodeSuperseded, "assignment %s of job %s can no longer be accepted", id, j.ID)

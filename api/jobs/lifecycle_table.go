@@ -105,7 +105,7 @@ var JobTransitions = []Transition{
 	{Running, JobMessageReplied, Running, "the current attempt replied to a message, or rejected it"},
 	{Running, JobMessagesDone, Running, "the current attempt gave up its oldest messages"},
 	{Running, JobSignalRequested, Running, "its worker is asked to signal it"},
-	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied"},
+	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied, or its files arrived"},
 	{Pending, JobEvidence, Pending, ""},
 	{Assigned, JobEvidence, Assigned, ""},
 	{Running, JobEvidence, Running, ""},

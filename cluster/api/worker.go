@@ -182,6 +182,7 @@ func (s *Server) stageArtifact(w *response, r *http.Request) error {
 	u := entropy.ArtifactUpload{AssignmentID: entropy.AssignmentID(r.PathValue("assignment")), SHA256: r.PathValue("sha256")}
 	u.JobID, u.Offset = placement(q)
 	u.Size = q.number("size", 0, s.conf.MaxFile)
+	u.Changes = q.number("changes", 0, 1<<60)
 	if u.Offset > u.Size {
 		q.bad("offset %d is past the size %d", u.Offset, u.Size)
 	}

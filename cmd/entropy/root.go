@@ -23,7 +23,7 @@ var subjects = []struct {
 	commands func(*cli.App) []*cobra.Command
 }{
 	{"Jobs", func(a *cli.App) []*cobra.Command {
-		return append(jobcmd.Commands(a), schedulecmd.Command(a), slurmcmd.Group(a))
+		return append(jobcmd.Commands(a), jobcmd.FetchCommand(a, slurmcmd.FetchJob), schedulecmd.Command(a), slurmcmd.Group(a))
 	}},
 	{"Cluster", fleetcmd.Commands},
 	{"Servers", servercmd.Commands},

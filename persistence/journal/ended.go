@@ -154,13 +154,13 @@ func (r *Reader) NamesAndTrees(ctx context.Context, but Unnamed, f, tree func(su
 				return err
 			}
 		}
-		return namesInStates(ctx, c, but, f)
+		return namesInStates(ctx, c, but, f, tree)
 	})
 }
 
 // namesInStates covers jobs whose old events are about to be removed. A job's state outlives those events, so it calls
 // f with each hash in the current state of such a job.
-func namesInStates(ctx context.Context, c *conn, but Unnamed, f func(sum string)) error {
+func namesInStates(ctx context.Context, c *conn, but Unnamed, f, tree func(sum string)) error {
 	var jobs []int64
 	if err := c.each(ctx, "SELECT DISTINCT entity FROM event WHERE seq <= ?", []driver.Value{int64(but.Events)}, func(row []driver.Value) error {
 		if no := num(row[0]); !but.Gone[no] && !but.NoFiles[no] {
@@ -187,6 +187,7 @@ func namesInStates(ctx context.Context, c *conn, but Unnamed, f func(sum string)
 			return err
 		}
 		eachSum(string(record), f)
+		eachTree(record, tree)
 	}
 	return nil
 }

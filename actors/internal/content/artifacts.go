@@ -24,7 +24,12 @@ func (s *Service) ArchiveArtifacts(ctx context.Context, q entropy.ArtifactQuery)
 	if err != nil {
 		return nil, err
 	}
-	list, err := q.Select(j)
+	var list []entropy.Artifact
+	if q.Changes {
+		list, err = s.selectChanges(ctx, j, q.Names)
+	} else {
+		list, err = q.Select(j)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +172,13 @@ func (s *Service) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r
 	if err := s.cfg.Jobs.MayAccept(ctx, u.JobID, u.AssignmentID); err != nil {
 		return 0, err
 	}
-	if err := s.cfg.Disk.ChargeArtifact(ctx, u.JobID, u.AssignmentID, u.SHA256, u.Size); err != nil {
+	var err error
+	if u.Changes > 0 {
+		err = s.admitChanges(ctx, &u)
+	} else {
+		err = s.cfg.Disk.ChargeArtifact(ctx, u.JobID, u.AssignmentID, u.SHA256, u.Size)
+	}
+	if err != nil {
 		return 0, err
 	}
 	return s.cfg.Store.Stage(ctx, u.AssignmentID, u.SHA256, u.Size, u.Offset, r)

@@ -33,7 +33,7 @@ func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, r
 				outputs[c.AssignmentID], charges = a, append(charges, done)
 			}
 		}
-		if reply.Verdict == "" && len(c.Artifacts) > 0 {
+		if reply.Verdict == "" && len(c.Artifacts)+len(c.Blobs) > 0 {
 			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, reply) || !s.publish(ctx, c, reply) })
 		}
 	}
@@ -105,6 +105,9 @@ func (s *Service) publish(ctx context.Context, c *entropy.Completion, reply *ent
 		return false
 	}
 	missing, err := s.cfg.Store.Publish(ctx, c.AssignmentID, c.Artifacts)
+	if err == nil && len(missing) == 0 && c.Delivery != nil && c.Delivery.Changes != nil {
+		missing, err = s.publishChanges(ctx, c)
+	}
 	switch {
 	case err != nil:
 		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()

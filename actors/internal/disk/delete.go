@@ -68,6 +68,9 @@ func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, 
 		if j.FilesDeletedAt == nil {
 			n++
 			maps.Copy(content, s.inputSizes(&j.Spec))
+			for _, d := range j.Deliveries() {
+				maps.Copy(content, s.inputSizes(&entropy.JobSpec{Project: d.Changes}))
+			}
 			for _, f := range j.AllArtifacts() {
 				content[f.SHA256] = f.Size
 			}

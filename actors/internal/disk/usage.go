@@ -21,6 +21,7 @@ type usage struct {
 	links       map[link]int            // number of jobs that share each checkpoint file
 	specs       map[entropy.JobID]int64 // charged spec sizes, by job or array
 	unused      map[string]bool         // hashes of the uploads that nothing uses
+	changes     int64                   // bytes of jobs' changes to their projects
 }
 
 // produced returns the bytes that MaxStorage limits.
@@ -99,6 +100,7 @@ func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy
 	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
 		specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
 		map[entropy.JobID]*jobUsage{}, map[entropy.AssignmentID]bool{}}
+	m.Tenant = tenant
 	for j, err := range pages.Jobs(ctx, s.cfg.Jobs.Journal.Jobs, entropy.JobFilter{Tenant: tenant}) {
 		if err == nil && j.FilesDeletedAt == nil && (j.Attempt > 1 || j.Attempt == 1 && j.State != entropy.Succeeded) {
 			// A listing omits earlier attempts, and the artifacts of one that failed.
@@ -163,6 +165,7 @@ func (m *measurement) job(j *entropy.Job) error {
 			m.Unpruned -= sum.spec
 			m.addSpec(&specCharge{id: id, record: sum.spec})
 		}
+		m.deliveries(j)
 		m.Messages += mailSize(j)
 		m.Records += resultSize(j)
 		m.addSpec(&specCharge{id: id, record: m.specs[id] + LineSize(&j.Spec)})

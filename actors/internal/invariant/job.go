@@ -95,7 +95,9 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 			}
 		}
 	case entropy.JobEvidence:
-		k.evidence(j, a)
+		if a.Delivery == nil || a.Delivery.Pending { // the arrival of files decides nothing
+			k.evidence(j, a)
+		}
 	case entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:
 		k.terminal(j, d)
 	}

@@ -51,6 +51,10 @@ type Exit struct {
 	Checkpoint bool               `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
 	// Output holds the output streams that were short enough to need no log file. Stdout and Stderr still give their sizes.
 	Output *entropy.Attachment `json:"output,omitempty"`
+	// Changes means that the job changed its project. The list of changes is in the workspace.
+	Changes bool `json:"changes,omitempty"`
+	// Unstored is why some artifacts of a canceled job were removed from this exit, or "".
+	Unstored string `json:"unstored,omitempty"`
 	// BootID identifies the boot in which the assignment started. The spool sets it.
 	BootID string `json:"boot_id,omitempty"`
 }

@@ -3,8 +3,11 @@ package supervisor
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
@@ -14,7 +17,7 @@ import (
 // job's output. Comparing content is not enough: a project often contains results of an earlier run, which the job may
 // rewrite unchanged.
 func (r *run) stampProject() (err error) {
-	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 && !r.item.inCopy() {
+	if r.plan.Project == "" {
 		return nil
 	}
 	if r.placed, err = r.dir.Stamp(); err != nil {
@@ -50,20 +53,58 @@ func (r *run) collect(x *spool.Exit) {
 	r.interruptible(cancel)
 	r.e.reading.Store(r.item.Assignment.AssignmentID, nil)
 	defer r.e.reading.Delete(r.item.Assignment.AssignmentID)
-	err := r.item.As.Do(func() (err error) {
-		x.Files, err = collect.Gather(ctx, &x.Completion, spec, w, r.e.collectShortage(x.Completion.JobID))
+	err := r.gather(ctx, x, w)
+	if err != nil && ctx.Err() != nil {
+		c := &x.Completion
+		r.mu.Lock()
+		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, r.unwanted, "it was stopped while its artifacts were being collected"
+		r.mu.Unlock()
+		if c.Reason != entropy.ReasonCancel || !r.item.FilesFollow {
+			return
+		}
+		limited, stop := context.WithTimeout(context.Background(), canceledSearch)
+		defer stop()
+		if err := r.gather(limited, x, w); err != nil {
+			c.Notes = append(c.Notes, "its artifacts could not be listed: "+err.Error())
+		}
+		return
+	}
+	if err != nil {
+		r.broken(&x.Completion, err)
+		return
+	}
+	r.copy.Save(ctx, x)
+}
+
+// canceledSearch limits the search for artifacts after a cancel has interrupted their collection.
+const canceledSearch = time.Minute
+
+// gather adds the wanted files to x. It leaves the hashing of a canceled job's files to the agent.
+func (r *run) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted) error {
+	defer r.noteReader(x)
+	w.Unhashed = r.item.FilesFollow && x.Completion.Reason == entropy.ReasonCancel && !w.Written
+	return r.item.As.Do(func() (err error) {
+		x.Files, err = collect.Gather(ctx, &x.Completion, &r.item.Assignment.Spec, w, r.e.collectShortage(x.Completion.JobID))
 		return err
 	})
-	r.noteReader(x)
-	if err == nil {
-		r.copy.Save(ctx, x)
-	} else if ctx.Err() == nil {
-		r.broken(&x.Completion, err)
-	} else {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped,
-			r.unwanted, "it was stopped while its artifacts were being collected"
+}
+
+// noteUndeclared lists a run's changes to its project. Without a project, it names the files that the run leaves behind.
+func (r *run) noteUndeclared(x *spool.Exit) {
+	spec, c := &r.item.Assignment.Spec, &x.Completion
+	switch {
+	case r.untouched || !r.item.FilesFollow || spec.Cwd != "" || r.item.inCopy():
+	case spec.ArtifactsOn == entropy.ArtifactsOnSuccess && c.Outcome != entropy.OutcomeSucceeded:
+	case r.plan.Project != "":
+		var err error
+		if x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As, r.placed); err != nil {
+			r.e.log.Warn("cannot list a job's changes to its project", slog.Any("error", err), slog.String("job_id", string(c.JobID)))
+		}
+	case spec.Actor || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
+	default:
+		if note := undeclared.Note(r.dir, spec, c.Artifacts); note != "" {
+			c.Notes = append(c.Notes, note)
+		}
 	}
 }
 

@@ -64,6 +64,8 @@ type StartItem struct {
 	// agent reads it. It is not set for a job that could print a secret, because records stay in the spool's file for a
 	// while after the result is delivered.
 	SpoolsOutput bool `json:"spools_output,omitempty"`
+	// FilesFollow means that the agent hashes the artifacts of a canceled job, and delivers the changes to a project.
+	FilesFollow bool `json:"files_follow,omitempty"`
 }
 
 // Reveal merges the secrets into the job's environment, in memory. Call it only after the job has been recorded on

@@ -302,6 +302,7 @@ func (r *run) execute(x *spool.Exit) error {
 	if err == nil {
 		r.untouched = r.leftNoTrace()
 		r.collect(x)
+		r.noteUndeclared(x)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ from concurrent import futures
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, TypeVar, Union, overload
 
+from .changes import fetch
 from .ends import Ends
 from .errors import Conflict
 from .job import Expected, Job
@@ -87,6 +88,10 @@ class JobArray(Sequence[Job]):
         if missing:
             log.warning("the results of %d of %d members of array %s are missing: %s", len(missing), len(jobs), self.id, ", ".join(missing[:10]))
         return [path for index, job in zip(self._indexes, jobs) for path in job.download(Path(directory, index), names)]
+
+    def fetch(self, directory: "str | os.PathLike[str]") -> List[Path]:
+        """Like ``Job.fetch``, for all members or their retries. Files arrive where the program wrote them."""
+        return fetch(self._client, Job(self._client, {"id": self.id}), list(self.with_retries()), Path(directory))
 
     def with_retries(self) -> "JobArray":
         """Returns the array with each job that did not succeed replaced by its retry, if it has one."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, Mapping, NamedTuple, Optional, Union, overload
 
 from . import files, logs, mail
+from .changes import await_files, fetch
 from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
 from .files import File
 from .transport import FIRST_CONTACT, PAUSES, route
@@ -326,7 +327,9 @@ class Job:
         return logs.read(self._client.transport, self.id, stream, attempt, tail)
 
     def files(self, attempt: int = 0) -> List[File]:
-        """Returns the job's artifacts, or those of a failed attempt."""
+        """Returns the job's artifacts, or those of a failed attempt. It waits for those of a canceled job."""
+        if attempt and self.state == "canceled":
+            await_files(self._client, self)
         answer = self._client.call("GET", route("/v1/jobs/{}/artifacts", self.id), query={"attempt": attempt or None})
         return files.listed(answer["artifacts"])
 
@@ -343,6 +346,11 @@ class Job:
             if name not in found:
                 raise NotFound("job %s has no artifact %r" % (self.id, name), "its artifacts: %s" % (", ".join(sorted(found)[:10]) or "none"), "not_found")
         return files.download(self._client.transport, self.id, [found[name] for name in wanted], Path(directory), attempt)
+
+    def fetch(self, directory: "str | os.PathLike[str]") -> List[Path]:
+        """Writes what the finished job wrote in its project into a directory, and returns the paths.
+        It replaces only files that you have not edited, and logs a warning for the others."""
+        return fetch(self._client, self, [self], Path(directory))
 
     # What can be done to it.
 

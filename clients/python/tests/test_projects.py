@@ -37,6 +37,23 @@ class TestProjects(unittest.TestCase):
             (self.project / name).parent.mkdir(parents=True, exist_ok=True)
             (self.project / name).write_text(text, encoding="utf-8")
 
+    def test_fetch_replaces_only_unedited_files(self) -> None:
+        self.write({".gitignore": "out\n", "notes": "old", "state": "old"})
+        script = "mkdir out; echo $0 | tee notes state out/a out/b; ln -s a out/last; ln -s ../.git out/git; touch empty; head -c 3000000 /dev/zero >big"
+        first = client.submit(["sh", "-c", script, "1"], project=self.project).wait(PATIENCE)
+        self.write({"notes": "mine"})
+        with self.assertLogs("entropy_fabric", "WARNING"):
+            written = {path.relative_to(self.project).as_posix() for path in first.fetch(self.project)}
+            self.assertEqual(first.fetch(self.project), [])
+        self.assertEqual(written, {f"job-{first.number}.files/notes", "state", "out/a", "out/b", "out/last", "empty", "big"})
+        self.assertEqual((self.project / "notes").read_text(), "mine")
+        self.write({"out/b": "mine"})
+        with self.assertLogs("entropy_fabric", "WARNING"):
+            client.submit(["sh", "-c", script, "2"], project=self.project).wait(PATIENCE).fetch(self.project)
+        self.assertEqual([(self.project / name).read_text() for name in ("out/last", "out/b")], ["2\n", "mine"])
+        sweep = client.map(["sh", "-c", "echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
+        self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
+
     def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
         self.write(
             {

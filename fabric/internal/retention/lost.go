@@ -111,6 +111,7 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 	trees, deletedTrees := treeSet{}, treeSet{}
 	markDeleted := func(sum string) { deleted[sum] = true }
 	err := s.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
+		deletedTrees.addChanges(j, time.Time{}, markDeleted) // keepUsed takes back those that have not expired
 		if j.FilesDeletedAt != nil {
 			deletedTrees.addContent(j, markDeleted)
 			return
@@ -128,7 +129,7 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 		return err
 	}
 	if len(deleted) > 0 {
-		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), keepUsed(ctx, s.journal, s.absent, deleted)); err != nil {
+		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), keepUsed(ctx, s.journal, s.absent, s.now, deleted)); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,8 @@ const packAfter = 24 * time.Hour
 // are kept.
 const checkpointsKept = 7 * 24 * time.Hour
 
-// sweep removes the old files of results that were not accepted, abandoned uploads, and the old checkpoints of jobs
-// that have ended. It also packs small log files into one file.
+// sweep removes the old files of results that were not accepted, abandoned uploads, and the old checkpoints and changes
+// of jobs that have ended. It also packs small log files into one file.
 func (k *Keeper) sweep(ctx context.Context) {
 	if !k.MayRemove("evidence and checkpoints") {
 		return
@@ -30,6 +30,9 @@ func (k *Keeper) sweep(ctx context.Context) {
 	}
 	if _, err := k.store.PackLogs(ctx, time.Now().Add(-packAfter)); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot pack small output files", "error", err)
+	}
+	if err := k.ExpireChanges(ctx, time.Now()); err != nil && ctx.Err() == nil {
+		k.log.Warn("cannot remove the expired changes of projects", "error", err)
 	}
 	if n, err = k.system.SweepCheckpoints(ctx, time.Now().Add(-checkpointsKept)); err != nil {
 		k.log.Warn("cannot remove old checkpoints", "error", err)

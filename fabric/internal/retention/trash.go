@@ -29,12 +29,34 @@ func (k *Keeper) EmptyTrash(ctx context.Context, now time.Time) error {
 		return err
 	}
 	return k.store.EmptyTrash(now.Add(-trashKept), func(unused map[string]bool) error {
-		return keepUsed(ctx, k.journal.Reader, k.store, unused)
+		return keepUsed(ctx, k.journal.Reader, k.store, now, unused)
 	})
 }
 
+// ExpireChanges moves the changes of projects that have expired by now to the trash.
+func (k *Keeper) ExpireChanges(ctx context.Context, now time.Time) error {
+	var hashes []string
+	trees := treeSet{}
+	err := k.journal.EachJob(ctx, func(_ int64, j *entropy.Job) {
+		for _, d := range j.Deliveries() {
+			if d.Changes != nil && !now.Before(d.ExpiresAt) && k.store.Has(d.Changes.SHA256) {
+				hashes = append(hashes, d.Changes.SHA256)
+				trees.add(d.Changes.SHA256)
+			}
+		}
+	})
+	if err != nil || len(hashes) == 0 {
+		return err
+	}
+	defer k.system.Removed(nil)
+	if err := trees.eachBlob(k.store, func(sum string) { hashes = append(hashes, sum) }); err != nil {
+		return err
+	}
+	return k.store.Trash(hashes)
+}
+
 // keepUsed deletes from a set of hashes those that a job, a schedule or an array still uses.
-func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, unused map[string]bool) error {
+func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, now time.Time, unused map[string]bool) error {
 	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
 	// Scan schedules and arrays first, so that the scan of jobs below sees any job that they create meanwhile.
 	err := r.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
@@ -54,6 +76,7 @@ func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, unused m
 	err = r.EachJob(ctx, func(_ int64, j *entropy.Job) {
 		if j.FilesDeletedAt == nil {
 			trees.addContent(j, spare)
+			trees.addChanges(j, now, spare)
 		}
 	})
 	if err != nil {

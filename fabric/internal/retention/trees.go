@@ -2,6 +2,7 @@ package retention
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -26,6 +27,16 @@ func (t treeSet) addContent(j *entropy.Job, f func(sum string)) {
 	}
 	for _, a := range j.AllArtifacts() {
 		f(a.SHA256)
+	}
+}
+
+// addChanges is like addContent for a job's changes to its project. It skips those that had expired at the given time.
+func (t treeSet) addChanges(j *entropy.Job, at time.Time, f func(sum string)) {
+	for _, d := range j.Deliveries() {
+		if d.Changes != nil && at.Before(d.ExpiresAt) {
+			f(d.Changes.SHA256)
+			t.add(d.Changes.SHA256)
+		}
 	}
 }
 

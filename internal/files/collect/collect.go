@@ -45,6 +45,8 @@ type Wanted struct {
 	Shared bool
 	// MaxBytes limits the total size of the files; 0 means no limit. Files that do not fit are skipped.
 	MaxBytes int64
+	// Unhashed leaves the artifacts' SHA256 empty, so that the search takes no longer for large files.
+	Unhashed bool
 }
 
 // File is the local location of an artifact's content. It is stored in the spool.
@@ -86,8 +88,9 @@ func Find(ctx context.Context, w Wanted) (Found, error) {
 	}
 	if w.Written && c.workdir != nil {
 		c.beginSearch()
-		c.wild = true
+		c.wild, c.undeclared = true, true
 		c.tree(c.workdir, ".", ".")
+		c.undeclared = false
 	}
 	var missing []string
 	for _, g := range w.Globs {
@@ -161,6 +164,8 @@ type collector struct {
 	followed int                       // number of directory symlinks followed
 
 	visitedSize, skippedSize int // see remember
+
+	undeclared bool // the search is for Wanted.Written, and not for a pattern
 
 	wild   bool                      // the current pattern has wildcards
 	given  int                       // number of unchanged inputs that wildcards skipped
@@ -256,7 +261,7 @@ func (c *collector) add(at *place, rel, name string) {
 		c.over++
 		return
 	}
-	a, changed, err := c.digest(at, rel, file)
+	a, changed, err := c.digest(at, rel, file, c.want.Unhashed)
 	switch {
 	case c.ctx.Err() != nil:
 		return
@@ -266,14 +271,14 @@ func (c *collector) add(at *place, rel, name string) {
 	}
 	a.Name = name
 	if twice {
-		if c.list[i].SHA256 != a.SHA256 {
+		if c.list[i].SHA256 != a.SHA256 || a.SHA256 == "" {
 			c.leaveOut(name, "ENTROPY_ARTIFACT_DIR has a file with the same name, which was kept instead")
 		}
 		return
 	}
 	if c.bytes += a.Size; c.want.MaxBytes > 0 && c.bytes > c.want.MaxBytes {
 		c.bytes -= a.Size
-		c.leaveOut(name, fmt.Sprintf("at most %d MiB are kept for a canceled job", c.want.MaxBytes>>20))
+		c.leaveOut(name, fmt.Sprintf("at most %d MiB are kept", c.want.MaxBytes>>20))
 		return
 	}
 	if at == c.workdir && changed.Before(c.want.Since) {
@@ -289,8 +294,8 @@ func (c *collector) add(at *place, rel, name string) {
 const maxNames = entropy.MaxRequest / 4
 
 // digest hashes a file up to its current size, so that it finishes even if the file keeps growing.
-// It also returns the file's ctime.
-func (c *collector) digest(at *place, rel string, file File) (a entropy.Artifact, changed time.Time, err error) {
+// It also returns the file's ctime. With statOnly, it reads no content.
+func (c *collector) digest(at *place, rel string, file File, statOnly bool) (a entropy.Artifact, changed time.Time, err error) {
 	if a, ok := c.hashed[file]; ok {
 		return a, c.want.Since, nil
 	}
@@ -299,6 +304,13 @@ func (c *collector) digest(at *place, rel string, file File) (a entropy.Artifact
 		return a, changed, err
 	}
 	defer f.Close()
+	if mode := uint32(fi.Mode().Perm()); mode != 0o644 {
+		a.Mode = mode
+	}
+	if statOnly {
+		a.Size = fi.Size()
+		return a, changedAt(fi), nil
+	}
 	if size := int(min(fi.Size(), 256<<10)); len(c.buf) < size {
 		c.buf = make([]byte, max(size, 2*len(c.buf)))
 	}
@@ -314,12 +326,21 @@ func (c *collector) digest(at *place, rel string, file File) (a entropy.Artifact
 			return a, changed, err
 		}
 	}
-	if mode := uint32(fi.Mode().Perm()); mode != 0o644 {
-		a.Mode = mode
-	}
 	a.SHA256 = hex.EncodeToString(h.Sum(nil))
 	c.hashed[file] = a
 	return a, changedAt(fi), nil
+}
+
+// Hash returns the SHA-256 of the next size bytes of r. It stops when ctx ends.
+func Hash(ctx context.Context, r io.Reader, size int64) (string, error) {
+	const step = 8 << 20
+	h := sha256.New()
+	for ; size > 0; size -= step {
+		if _, err := io.CopyN(h, r, min(size, step)); err != nil || ctx.Err() != nil {
+			return "", errors.Join(err, ctx.Err())
+		}
+	}
+	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
 // openRegular opens a regular file. It rejects FIFOs, which could block, and devices.

@@ -9,9 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// maxCanceled limits a canceled job's artifacts, in bytes, because the user is waiting for the job to end.
-const maxCanceled = 16 << 20
-
 // Gather adds the artifacts in the directories of w to a run's completion, and returns their locations. A successful
 // run that lacks a requested artifact becomes a permanent failure. An unsuccessful run keeps its artifacts if the
 // job's spec allows that.
@@ -25,9 +22,6 @@ func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w
 	w.Globs, w.Failed = spec.Artifacts, c.Outcome != entropy.OutcomeSucceeded
 	if w.Written && !keepsArtifacts(spec, c) { // the next attempt continues from these files, so all must be kept
 		w.Globs, w.Failed = nil, false
-	}
-	if c.Reason == entropy.ReasonCancel && !w.Written {
-		w.MaxBytes = maxCanceled
 	}
 	if spec.Cwd != "" {
 		w.Since = c.StartedAt.Add(-time.Second) // allow for coarse file timestamps

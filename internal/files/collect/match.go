@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
@@ -223,18 +224,17 @@ func (c *collector) isGiven(rel string) bool {
 	if in == nil {
 		return c.inputs[pythonSource(rel)] != nil
 	}
-	if fi, err := c.workdir.root.Lstat(rel); err != nil || fi.Size() != in.Size || c.written(fi) {
+	if fi, err := c.workdir.root.Lstat(rel); err != nil || fi.Size() != in.Size || WrittenSince(fi, c.want.Placed) {
 		return false
 	}
-	a, _, err := c.digest(c.workdir, rel, File{Root: c.workdir.dir, Name: rel})
+	a, _, err := c.digest(c.workdir, rel, File{Root: c.workdir.dir, Name: rel}, false)
 	return err == nil && a.SHA256 == in.SHA256
 }
 
-// written reports whether the run wrote a file. Tools such as "cp -p" and tar preserve an old mtime, so it checks the
+// WrittenSince reports whether a run wrote a file. Tools such as "cp -p" and tar preserve an old mtime, so it checks the
 // ctime too. It does that only for files with one link, because the ctime also changes when the worker's cache adds a
 // hard link.
-func (c *collector) written(fi fs.FileInfo) bool {
-	placed := c.want.Placed
+func WrittenSince(fi fs.FileInfo, placed time.Time) bool {
 	return !placed.IsZero() && (fi.ModTime().After(placed) || hasOneLink(fi) && changedAt(fi).After(placed))
 }
 
@@ -246,6 +246,10 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 	}
 	if name != "." && !entropy.LocalPath(name) {
 		c.leaveOut(name, badName)
+		return 0
+	}
+	if c.undeclared && rel != "." && jobfs.IsEnvironment(at.root, rel) && !c.hasInputs(rel) {
+		c.leaveOut(name, "an installed environment, which works only where it was built")
 		return 0
 	}
 	here := File{Root: at.dir, Name: rel}
@@ -271,6 +275,11 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 		}
 	}
 	return n
+}
+
+// hasInputs reports whether the run was given files in a directory.
+func (c *collector) hasInputs(dir string) bool {
+	return slices.ContainsFunc(c.want.Given, func(in entropy.Input) bool { return strings.HasPrefix(in.Path, dir+"/") })
 }
 
 // read returns a directory's entries, sorted by name.

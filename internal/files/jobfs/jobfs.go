@@ -103,3 +103,11 @@ func listSize(dir string, list []fs.DirEntry) (size int) {
 	}
 	return size
 }
+
+// IsEnvironment reports whether a directory is an installed Python or conda environment.
+func IsEnvironment(root *os.Root, dir string) bool {
+	return slices.ContainsFunc([]string{"/pyvenv.cfg", "/conda-meta"}, func(marker string) bool {
+		_, err := root.Lstat(dir + marker)
+		return err == nil
+	})
+}

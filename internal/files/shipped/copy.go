@@ -144,8 +144,8 @@ func (c *Copy) list() (Index, error) {
 	})
 }
 
-// walk visits the directory's entries. It skips those that disappear, and unreadable or badly named ones, which
-// artifact collection reports.
+// walk visits the directory's entries. It skips those that disappear, and new environments and unreadable or badly named
+// entries, which artifact collection reports.
 func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) error) error {
 	root, err := os.OpenRoot(c.Names[0])
 	if err != nil {
@@ -158,6 +158,9 @@ func (c *Copy) walk(visit func(root *os.Root, name string, info fs.FileInfo) err
 		}
 		if !entropy.LocalPath(name) {
 			return nil
+		}
+		if err == nil && d.IsDir() && c.Given[name] == nil && jobfs.IsEnvironment(root, name) {
+			return fs.SkipDir
 		}
 		var info fs.FileInfo
 		if err == nil {

@@ -116,6 +116,10 @@ func singleJobFiles(ctx context.Context, a *cli.App, service cli.Client, j *entr
 			j = retry
 		}
 	}
+	j, err := awaitArtifacts(ctx, a, service, j)
+	if err != nil {
+		return jobFiles{}, err
+	}
 	l, err := artifactsOf(j, which.attempt)
 	err = cmp.Or(j.CheckFiles(), err)
 	if err == nil && l.attempt != 0 && which.attempt == 0 {
@@ -148,6 +152,9 @@ func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 			if m, err = service.Job(ctx, m.ID); err != nil {
 				return nil, err
 			}
+		}
+		if m, err = awaitArtifacts(ctx, a, service, m); err != nil {
+			return nil, err
 		}
 		if list[i], err = artifactsOf(m, attempt); err != nil {
 			return nil, err

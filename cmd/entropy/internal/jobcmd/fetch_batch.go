@@ -8,10 +8,12 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -96,7 +98,7 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 		}
 		return earlier != ""
 	}
-	for _, e := range entries {
+	for _, e := range withoutGit(a, dir, entries) {
 		local := localEntry(ctx, dir, e.Path)
 		switch {
 		case taken[e.Path]:
@@ -141,6 +143,31 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)
 	}
 	return restoreTimes(dir, slices.Concat(files, others, placed))
+}
+
+// withoutGit drops the entries that are in .git, or that a link leads there.
+func withoutGit(a *cli.App, dir string, entries []shipped.Entry) []shipped.Entry {
+	base, _ := filepath.EvalSymlinks(dir) // the download reports an unusable directory
+	links := map[string]bool{}
+	for _, e := range entries {
+		links[e.Path] = links[e.Path] || e.Kind == tree.Link
+	}
+	var skipped []string
+	entries = slices.DeleteFunc(entries, func(e shipped.Entry) bool {
+		skip := changes.InGit(e.Path) || changes.InGit(e.Target)
+		for above := path.Dir(e.Path); above != "." && !skip && e.Kind != shipped.Gone; above = path.Dir(above) {
+			resolved, _ := filepath.EvalSymlinks(filepath.Join(base, above)) // "" if it does not exist yet
+			skip = links[above] || changes.InGit(strings.TrimPrefix(resolved, base+string(filepath.Separator)))
+		}
+		if skip && e.Kind != tree.Dir {
+			skipped = append(skipped, e.Path)
+		}
+		return skip
+	})
+	if len(skipped) > 0 {
+		a.Notef("warning: skipped what may lead into .git: %s; entropy artifacts get downloads such files", cli.Printable(human.Some(skipped, 5)))
+	}
+	return entries
 }
 
 // isKept reports whether a local file matches one of the versions that lost a write conflict. Such a file is safe to

@@ -75,6 +75,7 @@ func drawJob(a *cli.App, j *entropy.Job) error {
 		}
 	}
 	drawNotes(a, j.Attempts)
+	drawDeliveries(a, j)
 	if err := drawAttemptArtifacts(a, j.Attempts); err != nil {
 		return err
 	}

@@ -165,6 +165,8 @@ func (r *runner) run(ctx context.Context, signals <-chan os.Signal) error {
 			if e.err != nil {
 				return e.err
 			}
+			r.stream.cooked()
+			noteChanges(r.a, e.job)
 			return r.verdict(e.job)
 		case <-waits.C:
 			go r.explainWait(ctx)

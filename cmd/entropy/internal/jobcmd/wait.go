@@ -215,6 +215,8 @@ func (w *waiter) end(j *entropy.Job) error {
 			ref := cli.JobRef(j)
 			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, human.Count(n, "artifact"), ref, ref)
 		}
+		w.bar.clear()
+		noteChanges(w.a, j)
 		return nil
 	}
 	w.bar.clear()

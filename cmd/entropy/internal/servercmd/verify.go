@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
@@ -134,6 +135,7 @@ func (v *verification) withContent(ctx context.Context, reader *journal.Reader, 
 	c := &contentReport{Checked: checked, Damaged: append([]string{}, damaged...), Missing: []string{}, goneBefore: gone}
 	v.Journal, err = reader.VerifyJobs(ctx, func(j *entropy.Job) {
 		c.checkArtifacts(store, j, j.Artifacts)
+		c.checkChanges(store, j)
 		for i := range j.Attempts {
 			c.checkArtifacts(store, j, j.Attempts[i].Artifacts)
 		}
@@ -155,6 +157,19 @@ func (v *verification) verifyLogsAndLedger(ctx context.Context, store *artifact.
 	}
 	if err := ledgerdb.Verify(ctx, filepath.Join(data, fabric.LedgerFile)); err != nil {
 		v.Others = append(v.Others, fabric.LedgerFile+": "+err.Error()+"; restore a backup, or move the file away and import the external events again")
+	}
+}
+
+// checkChanges records which blobs of a job's unexpired changes to its project are missing from the store.
+func (c *contentReport) checkChanges(store *artifact.Store, j *entropy.Job) {
+	for _, d := range j.Deliveries() {
+		if d.Changes == nil || time.Now().After(d.ExpiresAt) {
+			continue
+		}
+		blobs, _ := tree.StoredBlobs(store, d.Changes.SHA256) // a missing or damaged manifest is reported as such
+		for _, b := range append(blobs, tree.Blob{SHA256: d.Changes.SHA256}) {
+			c.checkArtifacts(store, j, []entropy.Artifact{{Name: "changes " + b.SHA256, SHA256: b.SHA256}})
+		}
 	}
 }
 

@@ -34,13 +34,14 @@ func slurmFetchCommand(a *cli.App) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, ids, err := cli.ConnectJobs(ctx, a, args)
 		for i := 0; i < len(ids) && err == nil; i++ {
-			err = fetchJob(ctx, a, service, ids[i], dir)
+			err = FetchJob(ctx, a, service, ids[i], dir)
 		}
 		return err
 	})
 }
 
-func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
+// FetchJob is a [jobcmd.BatchFetcher].
+func FetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
 	j, err := service.Job(ctx, id)
 	if err != nil {
 		return err

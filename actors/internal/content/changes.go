@@ -1,0 +1,79 @@
+package content
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// admitChanges returns CodeTooLarge if there is no room for a blob of a job's changes. They must leave as much of the
+// disk free as they take, in addition to its reserve.
+func (s *Service) admitChanges(ctx context.Context, u *entropy.ArtifactUpload) error {
+	if store, ok := s.cfg.Store.(interface{ CheckpointRoom(n int64) error }); ok {
+		if err := store.CheckpointRoom(u.Size - u.Offset + u.Changes); entropy.ErrorCode(err) == entropy.CodeDiskFull {
+			return entropy.Errorf(entropy.CodeTooLarge, "the control plane is low on disk space")
+		}
+	}
+	return s.cfg.Disk.CheckChanges(ctx, u.JobID, u.Changes)
+}
+
+// publishChanges makes the tree of a delivery permanent, and returns the hashes that are not staged.
+func (s *Service) publishChanges(ctx context.Context, c *entropy.Completion) (missing []string, err error) {
+	if missing, err = s.cfg.Store.Publish(ctx, c.AssignmentID, c.Blobs); err != nil || len(missing) > 0 {
+		return missing, err
+	}
+	return nil, s.cfg.Disk.CountChanges(ctx, c.JobID, c.Delivery.Changes.Size)
+}
+
+// selectChanges resolves hashes to the blobs and manifests of a job's changes, or to the manifest of its project.
+func (s *Service) selectChanges(ctx context.Context, j *entropy.Job, hashes []string) (list []entropy.Artifact, _ error) {
+	if err := s.checkOwner(ctx, j); err != nil {
+		return nil, err
+	}
+	var known []string
+	for _, d := range j.Deliveries() {
+		if d.Changes != nil && j.Spec.Project != nil && time.Now().Before(d.ExpiresAt) {
+			known = append(append(known, j.Spec.Project.SHA256), s.cfg.Trees.InputHashes(&entropy.JobSpec{Project: d.Changes})...)
+		}
+	}
+	gone := entropy.Errorf(entropy.CodeNotFound, "the changes of job %s have expired, were pruned, or lack this content", j.ID)
+	for _, hash := range hashes {
+		if !slices.Contains(known, hash) {
+			return nil, gone
+		}
+		r, size, err := s.cfg.Store.Open(hash)
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return nil, gone
+		} else if err != nil {
+			return nil, err
+		}
+		r.Close()
+		list = append(list, entropy.Artifact{Name: hash, SHA256: hash, Size: size})
+	}
+	return list, nil
+}
+
+// checkOwner admits a job's owner, admins and callers in this process. It also admits an actor, which the API confines
+// to its own descendants.
+func (s *Service) checkOwner(ctx context.Context, j *entropy.Job) error {
+	who := entropy.PrincipalFrom(ctx)
+	if who.Role == "" || who.Role == entropy.RoleAdmin || who.Level == entropy.RoleAdmin || who.Role == entropy.RoleJob {
+		return nil
+	}
+	submitted := j.CreatedAt
+	if m := j.Spec.Array; m != nil && !who.Since.IsZero() { // an earlier user of this name may have submitted the array
+		array, err := s.cfg.Jobs.Find(ctx, m.Of)
+		if err != nil {
+			return err
+		}
+		submitted = array.CreatedAt
+	}
+	if rights.Is(who, j.Principal, submitted) {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeForbidden, "only the owner of job %s and admins may fetch its changes", j.ID).
+		WithHint("download its artifacts with entropy artifacts get %s", j.ID)
+}

@@ -1,0 +1,176 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+)
+
+// A canceled job's artifacts and a job's changes to its project follow the completion, so that they never delay the
+// job's end. The exit stays in the spool until they have arrived. After any interruption the delivery starts again with
+// the completion, whose reply tells whether the control plane still awaits the files.
+
+// errInterrupted means that a delivery must start again.
+var errInterrupted = errors.New("the delivery was interrupted")
+
+// announceFiles changes an exit's completion to tell the control plane whether files follow.
+func (s *session) announceFiles(c *entropy.Completion, x *spool.Exit) {
+	switch {
+	case !s.reg.FilesFollow && x.Changes:
+		c.Notes = append(slices.Clip(c.Notes), "its changes to the project were not kept, because the control plane runs an earlier release")
+	case !s.reg.FilesFollow:
+	case over(x) && len(x.Files) > 0:
+		c.Artifacts, c.FilesFollow = nil, true
+	default:
+		c.FilesFollow = x.Changes
+	}
+}
+
+// follow queues the files of a result whose completion has a verdict. They hold up no other job.
+func (o *outbox) follow(r *result) {
+	o.mu.Lock()
+	r.reported = true
+	r.releaseSuccessor()
+	o.settle(r.exit.ID())
+	o.mu.Unlock()
+	o.following.put(r)
+}
+
+// deliverFiles sends the files that follow completions, until the session ends.
+func (s *session) deliverFiles() {
+	for wait := newBackoff(); ; {
+		next := s.n.out.following.take(s.ctx, 1)
+		if len(next) == 0 {
+			return
+		}
+		r := next[0]
+		if !s.n.out.current(r) {
+			continue
+		}
+		if err := s.deliverFilesOf(r); err == nil || errors.Is(err, errAmended) {
+			wait.Reset()
+			continue
+		}
+		wait.Wait(s.ctx)
+		s.n.out.route(r)
+	}
+}
+
+// deliverFilesOf uploads and reports a result's files. Those that cannot be stored stay on the worker.
+func (s *session) deliverFilesOf(r *result) error {
+	if !s.reg.FilesFollow {
+		return errInterrupted
+	}
+	x := &r.exit
+	c := entropy.Completion{JobID: x.Completion.JobID, AssignmentID: x.ID(), Outcome: x.Completion.Outcome,
+		SpoolID: x.Completion.SpoolID, CompletionSeq: x.Completion.CompletionSeq, Delivery: &entropy.FileDelivery{AssignmentID: x.ID()}}
+	undeclared.Restore(s.n.workspaceOf(r))
+	problem := r.rejected
+	if problem == nil && over(x) {
+		if err := s.stageAll(r); err != nil {
+			return err
+		}
+		c.Artifacts = x.Completion.Artifacts
+	}
+	if problem == nil && x.Changes {
+		problem = s.stageChanges(r, &c)
+	}
+	switch {
+	case s.ctx.Err() != nil || errors.Is(problem, errInterrupted) || system.Shortage(problem):
+		return errInterrupted
+	case problem != nil:
+		c.Delivery.Problem = s.n.keepFiles(r, problem.Error())
+	case x.Unstored != "":
+		c.Delivery.Problem = s.n.keepFiles(r, x.Unstored)
+	}
+	return s.reportFiles(r, &c)
+}
+
+// stageChanges uploads a job's changes to its project, and adds them to c.
+func (s *session) stageChanges(r *result, c *entropy.Completion) error {
+	dir := s.n.workspaceOf(r)
+	list, err := undeclared.LoadList(dir)
+	if err != nil {
+		return err
+	}
+	c.Delivery.Changes, err = list.Upload(s.ctx, dir.Scratch(), func(b tree.Blob, content io.ReaderAt, total int64) error {
+		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: b.SHA256, Size: b.Size, Changes: total}
+		if done, err := s.stageContent(u, "the project's changes", content); !done {
+			return cmp.Or(err, errInterrupted)
+		}
+		c.Blobs = append(c.Blobs, entropy.Artifact{SHA256: b.SHA256, Size: b.Size})
+		return nil
+	})
+	return err
+}
+
+// reportFiles sends the completion that delivers a result's files, and records the verdict.
+func (s *session) reportFiles(r *result, c *entropy.Completion) error {
+	ctx, cancel := context.WithTimeout(s.ctx, 10*callTimeout)
+	defer cancel()
+	replies, err := s.n.conf.Service.Complete(ctx, entropy.CompleteRequest{Incarnation: s.reg.Incarnation, Items: []entropy.Completion{*c}})
+	switch code := entropy.ErrorCode(err); {
+	case code == entropy.CodeInvalid || code == entropy.CodeTooLarge:
+		r.rejected = err
+	case len(replies) != 1:
+		s.endIfStale(err)
+	case replies[0].Verdict == entropy.VerdictReupload && r.reuploads < maxReuploads:
+		r.reuploads++
+	case replies[0].Verdict == entropy.VerdictReupload, replies[0].Verdict == entropy.VerdictRefused && r.rejected == nil:
+		r.rejected = errors.New(replies[0].Message)
+	case final(replies[0].Verdict) && len(s.decide([]*result{r}, []entropy.Verdict{replies[0].Verdict})) == 0:
+		return nil
+	}
+	return errInterrupted
+}
+
+// hashArtifacts computes the digests that the supervisor skipped for a canceled job. It returns the errors by index.
+func (s *session) hashArtifacts(x *spool.Exit) map[int]error {
+	lost := map[int]error{}
+	for i := range x.Completion.Artifacts {
+		a := &x.Completion.Artifacts[i]
+		if a.SHA256 != "" {
+			continue
+		}
+		f, err := s.openArtifact(x, i)
+		if f != nil {
+			a.SHA256, err = collect.Hash(s.ctx, f, a.Size)
+			f.Close()
+		}
+		if err != nil {
+			lost[i] = unreadable(err)
+		}
+	}
+	return lost
+}
+
+// keepFiles leaves a result's files on this worker, and returns a message that says why, where and until when.
+func (n *Node) keepFiles(r *result, why string) string {
+	dir, until, err := undeclared.Keep(n.workspaceOf(r))
+	if err != nil {
+		return fmt.Sprintf("some files were not stored (%.400s), and the worker could not keep them: %v", why, err)
+	}
+	return fmt.Sprintf("some files were not stored (%.400s); they stay on the worker in %s until %s, unless its disk fills up",
+		why, dir, until.UTC().Format(time.DateOnly))
+}
+
+// sweepKept removes the files that keepFiles left, when they are due.
+func (n *Node) sweepKept() {
+	for _, ex := range n.executors() {
+		if removed, err := undeclared.Sweep(n.rootOf(ex), time.Now()); len(removed) > 0 {
+			n.log.Info("removed job files that the control plane did not store", slog.Any("directories", removed), slog.Any("error", err))
+		}
+	}
+}

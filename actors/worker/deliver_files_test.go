@@ -1,0 +1,172 @@
+package worker
+
+import (
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/project"
+)
+
+// awaitFiles blocks until the files that follow an attempt's completion have arrived.
+func (f *fabric) awaitFiles(t testing.TB, a *attempt) *entropy.Attempt {
+	t.Helper()
+	f.await(t, "the files of "+string(a.job), func() bool { return a.verdict != "" && !f.job(a).AwaitsFiles(a.id) })
+	return f.job(a).LastAttempt()
+}
+
+// runIn runs a script in a project until it ends, with the command "exit N" or by "cancel".
+func (f *fabric) runIn(t *testing.T, id, dir, text, end string, artifacts ...string) *attempt {
+	ready := filepath.Join(t.TempDir(), "ready")
+	spec := script(text + strings.Replace(end, "cancel", "touch "+ready+"; exec sleep 1000", 1))
+	var err error
+	spec.Project, _, err = project.Upload(t.Context(), f.sys, dir, project.Options{})
+	f.must(err)
+	spec.Artifacts, spec.Retry.MaxAttempts = artifacts, 1
+	a := f.submit(id, spec)
+	if end == "cancel" {
+		await.Until(t, "the job has written its files", func() bool { _, err := os.Stat(ready); return err == nil })
+		f.cancel(a)
+	}
+	f.awaitDone(t, a)
+	return a
+}
+
+// proves J-14: a canceled job ends before any file is uploaded, and its files arrive after restarts of both sides.
+func TestFilesFollowAcrossRestarts(t *testing.T) {
+	testenv.Integration(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	f, dir := newFabric(t), t.TempDir()
+	f.must(os.WriteFile(dir+"/code", []byte("unchanged"), 0o644))
+	f.fault = always("stage", refused)
+	n := f.startNode(Config{Exec: true})
+	a := f.runIn(t, "a", dir, "touch code; head -c 20000000 /dev/zero >model; echo 1 >log; ", "cancel", "model")
+	if j := f.job(a); j.State != entropy.Canceled || !j.AwaitsFiles(a.id) {
+		t.Fatalf("%+v", j)
+	}
+	f.must(n.stop())
+	f.stopControl()
+	f.startControl()
+	f.do(func() { f.fault = nil })
+	f.startNode(n.given)
+	if got := f.awaitFiles(t, a); len(got.Artifacts) != 1 || got.Artifacts[0].Size != 20_000_000 || got.Deliveries[0].Changes.Files != 2 {
+		t.Errorf("%+v", got)
+	}
+	if paths, _, err := project.Fetch(t.Context(), f.sys, a.job, dir); err != nil || !slices.Equal(paths, []string{"log", "model"}) {
+		t.Error(paths, err)
+	}
+}
+
+func TestKeptFilesExpire(t *testing.T) {
+	root, err := workspace.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := root.Make("a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, until, err := undeclared.Keep(d)
+	for _, after := range []time.Duration{-time.Hour, time.Hour} {
+		_, sweepErr := undeclared.Sweep(root, until.Add(after))
+		if _, gone := os.Stat(dir + "/scratch"); err != nil || sweepErr != nil || (gone != nil) != (after > 0) {
+			t.Errorf("%v after the stated time: %v, %v, %v", after, err, sweepErr, gone)
+		}
+	}
+}
+
+// contents returns the content of each file below dir.
+func (f *fabric) contents(dir string) map[string]string {
+	files := map[string]string{}
+	f.must(fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		files[name] = string(text)
+		return err
+	}))
+	return files
+}
+
+// projectRun is what one job of TestNoVersionIsLost saw and wrote.
+type projectRun struct {
+	id         entropy.JobID
+	saw, wrote map[string]string
+}
+
+// fetch checks that the job's versions arrive, that no edit that the job did not see is replaced, and that a note
+// names each file that is replaced or set aside.
+func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
+	before := f.contents(dir)
+	_, notes, err := project.Fetch(t.Context(), f.sys, r.id, dir)
+	f.must(err)
+	after := f.contents(dir)
+	noted := func(prefix, name string) bool {
+		return slices.ContainsFunc(notes, func(n string) bool { return strings.HasPrefix(n, prefix) && strings.Contains(n, name) })
+	}
+	for name, old := range before {
+		unseen := strings.HasPrefix(old, "edit") && (r.saw[name] != old || strings.HasPrefix(name, "ignored"))
+		if after[name] != old && (unseen || !noted("replaced", name)) {
+			t.Fatalf("fetching %s replaced %q in %s; notes: %q", r.id, old, name, notes)
+		}
+	}
+	for name, version := range r.wrote {
+		aside := false
+		for other, text := range after {
+			aside = aside || text == version && strings.HasSuffix(other, ".files/"+name) && noted("warning", other)
+		}
+		unedited := before[name] == r.saw[name] && !strings.HasPrefix(name, "ignored")
+		if after[name] != version && (unedited || !aside) {
+			t.Fatalf("%s of %s did not arrive: %q; notes: %q", name, r.id, after, notes)
+		}
+	}
+}
+
+func TestNoVersionIsLost(t *testing.T) {
+	testenv.Integration(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	names := []string{"one.txt", "two.txt", "sub/three.txt", "ignored/four.txt"}
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			f, dir, random := newFabric(t), t.TempDir(), rand.New(rand.NewPCG(seed, 0))
+			f.must(os.WriteFile(dir+"/.gitignore", []byte("ignored\n"), 0o644))
+			f.startNode(Config{Exec: true})
+			var runs []*projectRun
+			for step := range 80 {
+				name := filepath.Join(dir, names[random.IntN(len(names))])
+				switch n := random.IntN(10); {
+				case n < 2:
+					f.must(os.MkdirAll(filepath.Dir(name), 0o755))
+					f.must(os.WriteFile(name, fmt.Appendf(nil, "edit%03d", step), 0o644))
+				case n < 3:
+					f.must(os.RemoveAll(name))
+				case n < 6 || len(runs) == 0:
+					r, text := &projectRun{saw: f.contents(dir), wrote: map[string]string{}}, "mkdir -p sub ignored; "
+					for _, i := range random.Perm(len(names))[:2] {
+						r.wrote[names[i]] = fmt.Sprintf("job-%03d", step) // as long as an edit, so that the size shows no change
+						text += "printf " + r.wrote[names[i]] + " >" + names[i] + "; "
+					}
+					r.id = f.runIn(t, fmt.Sprint("j", step), dir, text, []string{"exit 0", "exit 1", "cancel"}[random.IntN(3)]).job
+					runs = append(runs, r)
+				default:
+					runs[max(0, len(runs)-1-random.IntN(3))].fetch(t, f, dir)
+				}
+			}
+			for _, r := range runs {
+				r.fetch(t, f, dir)
+			}
+		})
+	}
+}

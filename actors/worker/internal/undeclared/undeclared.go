@@ -1,0 +1,119 @@
+// Package undeclared handles the files that a job leaves in its working directory without declaring them as artifacts.
+package undeclared
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+const listFile = "/changes" // in the workspace
+
+// SaveList lists a job's changes to its project, and reports whether it may have any. Call it before the workspace is
+// unmounted. After an error there is no list, so [LoadList] fails.
+func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed time.Time) (bool, error) {
+	dir, err := filepath.EvalSymlinks(d.Path())
+	if err != nil {
+		return true, err
+	}
+	dir = filepath.Join(dir, filepath.Base(d.Scratch()))
+	given, err := givenEntries(plan)
+	if err != nil {
+		return true, err
+	}
+	var list changes.List
+	if err := as.Do(func() error { list = changes.Scan(dir, &changes.Start{Entries: given, Placed: placed}); return nil }); err != nil {
+		return true, err
+	}
+	if len(list.Entries) == 0 && list.Problem == "" {
+		return false, nil
+	}
+	var files []spool.File
+	for _, e := range list.Entries {
+		if e.Kind == tree.File {
+			files = append(files, spool.File{Root: dir, Name: e.Path})
+		}
+	}
+	text, err := json.Marshal(list)
+	if err := errors.Join(err, d.Retain(plan, files)); err != nil {
+		return true, err
+	}
+	return true, os.WriteFile(d.Path()+listFile, text, 0o600)
+}
+
+// givenEntries returns what the layers put into the working directory. The project's files have modification times.
+func givenEntries(plan *workspace.Plan) (map[string]*tree.Entry, error) {
+	given := map[string]*tree.Entry{}
+	for _, layer := range slices.Backward(plan.Layers()) {
+		m, err := layer.Manifest()
+		if err != nil {
+			return nil, err
+		}
+		for i := range m.Entries {
+			e := &m.Entries[i]
+			if given[e.Path] = e; layer != plan.Project {
+				continue
+			}
+			if info, err := os.Lstat(layer.Files() + "/" + e.Path); err == nil {
+				e.Modified = info.ModTime().UnixNano()
+			}
+		}
+	}
+	return given, nil
+}
+
+// LoadList reads the list that [SaveList] wrote.
+func LoadList(d workspace.Dir) (list changes.List, _ error) {
+	text, err := os.ReadFile(d.Path() + listFile)
+	if err == nil {
+		err = json.Unmarshal(text, &list)
+	}
+	if err != nil {
+		return list, fmt.Errorf("the worker could not list the job's changes: %w", err)
+	}
+	return list, nil
+}
+
+// Note names what a job without a project leaves behind, or returns "". To keep short jobs fast, it reads only the top
+// of the working directory, and skips each entry that has an input or an artifact.
+func Note(d workspace.Dir, spec *entropy.JobSpec, kept []entropy.Artifact) string {
+	f, err := os.OpenFile(d.Scratch(), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	names, _ := f.Readdirnames(entropy.MaxJobArtifacts) // after an error, the note names fewer files
+	known := map[string]bool{"__pycache__": true}
+	skip := func(name string) { top, _, _ := strings.Cut(name, "/"); known[top] = true }
+	for _, a := range kept {
+		skip(a.Name)
+	}
+	for _, in := range spec.Inputs {
+		skip(in.Path)
+	}
+	for _, t := range spec.InputTrees {
+		skip(t.Path)
+	}
+	for _, after := range spec.After {
+		skip(after.Into)
+	}
+	if names = slices.DeleteFunc(names, func(name string) bool { return known[name] || name[0] == '.' || !entropy.LocalPath(name) }); len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return changes.LeftBehind + human.Some(names, 5) + "; to keep files, use --artifact or --project"
+}

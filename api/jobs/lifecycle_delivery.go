@@ -1,0 +1,103 @@
+package jobs
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// changesKept is how long the control plane keeps a job's changes to its project.
+const changesKept = 30 * 24 * time.Hour
+
+// FileDelivery describes the files that a worker sends after an assignment has ended: the artifacts of a canceled job,
+// and a job's changes to its project.
+type FileDelivery struct {
+	AssignmentID core.AssignmentID `json:"assignment_id"`
+	Pending      bool              `json:"pending,omitempty"`   // the files are still in transit
+	Changes      *Tree             `json:"changes,omitempty"`   // the new and changed files of the project; see project.Fetch
+	ExpiresAt    time.Time         `json:"expires_at,omitzero"` // when Changes is deleted
+	Problem      string            `json:"problem,omitempty"`   // why some files were not stored, and where they are
+}
+
+// Deliveries returns the deliveries of all attempts, oldest first.
+func (j *Job) Deliveries() (all []FileDelivery) {
+	for i := range j.Attempts {
+		all = append(all, j.Attempts[i].Deliveries...)
+	}
+	return all
+}
+
+// AwaitsFiles reports whether an assignment has ended, and its files are still in transit.
+func (j *Job) AwaitsFiles(id core.AssignmentID) bool {
+	return j.FilesDeletedAt == nil && slices.ContainsFunc(j.Deliveries(), func(d FileDelivery) bool { return d.AssignmentID == id && d.Pending })
+}
+
+// announced returns the pending delivery that a completion announces, or nil.
+func (c *Complete) announced() *FileDelivery {
+	if !c.FilesFollow {
+		return nil
+	}
+	return &FileDelivery{AssignmentID: c.AssignmentID, Pending: true}
+}
+
+// deliver records the files that an earlier completion of the assignment announced.
+func (c *Complete) deliver(j *Job, t *Attempt, now time.Time) Decision {
+	answer := t.Answer
+	if len(t.Members) > 0 {
+		answer = t.Members[t.Member(c.AssignmentID)].Answer
+	}
+	switch {
+	case answer == "": // a restore or a failover has lost the completion
+		return Decision{Verdict: VerdictRetry, Message: "the end of the assignment is not on record"}
+	case !j.AwaitsFiles(c.AssignmentID):
+		return Decision{Verdict: answer, Repeat: true}
+	case c.Unpublished:
+		return Decision{Verdict: VerdictRetry, Message: "its files are not published yet"}
+	}
+	files := &FileDelivery{AssignmentID: c.AssignmentID, Changes: c.Delivery.Changes, Problem: plain.Cut(c.Delivery.Problem)}
+	if files.Changes != nil {
+		files.ExpiresAt = now.Add(changesKept)
+	}
+	d := one(JobEvidence, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID, Answer: answer, Delivery: files, Artifacts: c.Artifacts})
+	d.Verdict = answer
+	return d
+}
+
+// applyDelivery records that an assignment's files are in transit, or have arrived.
+func (j *Job) applyDelivery(a *JobAttrs) {
+	id := a.Delivery.AssignmentID
+	t, _ := j.assigned(id)
+	if t == nil {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(t.Deliveries), func(d FileDelivery) bool { return d.AssignmentID == id })
+	t.Deliveries = slices.Concat(others, []FileDelivery{*a.Delivery})
+	switch {
+	case a.Delivery.Pending || len(a.Artifacts) == 0 || t.End == EndSucceeded:
+		return
+	case len(t.Members) == 0:
+		t.Artifacts = a.Artifacts
+	case t.End == "": // the attempt takes its members' files when it ends
+		t.changeMember(t.Member(id)).Artifacts = a.Artifacts
+	default:
+		t.addMemberFiles(t.Member(id), a.Artifacts)
+	}
+	j.boundArtifacts()
+}
+
+// addMemberFiles adds a member's artifacts to an attempt that has ended.
+func (t *Attempt) addMemberFiles(rank int, files []Artifact) {
+	alone := Attempt{Members: make([]JobMember, rank+1)}
+	alone.Members[rank].Artifacts = files
+	named, _ := alone.memberFiles()
+	if len(named) > 0 && slices.Contains(t.Artifacts, named[0]) { // they came with a completion that crossed the cancel
+		return
+	}
+	named = named[:min(len(named), MaxJobArtifacts-len(t.Artifacts))]
+	if t.Artifacts = slices.Concat(t.Artifacts, named); len(named) < len(files) {
+		t.Notes = append(slices.Clip(t.Notes), fmt.Sprintf("%d files were left out: a job keeps at most %d", len(files)-len(named), MaxJobArtifacts))
+	}
+}

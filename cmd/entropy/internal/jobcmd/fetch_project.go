@@ -1,0 +1,174 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+const fetchLong = `Download what jobs wrote in their project or shipped directory, and print the paths.
+Run it in the project's directory. It waits for files that are still in transit.
+The files of an array's members arrive where the program wrote them.
+
+Only files that you have not edited are replaced. Otherwise the job's version goes to
+job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. Nothing is deleted.
+Another user's job needs -O.` + cli.RefsHelp
+
+// BatchFetcher fetches the files of a batch job into dir or, if that is "", into the job's own directory.
+type BatchFetcher func(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error
+
+// FetchCommand returns the "fetch" command.
+func FetchCommand(a *cli.App, fetchBatch BatchFetcher) *cobra.Command {
+	var dir string
+	c := &cobra.Command{Use: "fetch JOB…", Short: "Bring the files that a job wrote into your directory", Long: fetchLong,
+		Example: "  entropy fetch 17\n  entropy fetch 17 -O run-17", Args: cli.Argument(1, -1, "a job ID")}
+	c.Flags().StringVarP(&dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, ids, err := cli.ConnectJobs(ctx, a, args)
+		for i := 0; i < len(ids) && err == nil; i++ {
+			var j *entropy.Job
+			if j, err = service.Job(ctx, ids[i]); err == nil && dir == "" {
+				err = checkOwnJob(ctx, service, j)
+			}
+			if err == nil && j.Spec.Batch != nil {
+				err = fetchBatch(ctx, a, service, j.ID, dir)
+			} else if err == nil {
+				err = fetchProject(ctx, a, service, j, cmp.Or(dir, projectDir(j)))
+			}
+		}
+		return err
+	})
+}
+
+// checkOwnJob keeps another user's job from writing into a directory that the caller has not chosen.
+func checkOwnJob(ctx context.Context, service cli.Client, j *entropy.Job) error {
+	who, err := service.Session(ctx)
+	if err != nil || who.Role == entropy.RoleJob || (entropy.Principal{Role: who.Role, Name: who.Name}).String() == j.Principal {
+		return err
+	}
+	return cli.Usagef("job %[1]s was submitted by another user; choose the directory, as in -O job-%[1]s", cli.JobRef(j))
+}
+
+// projectDir returns the current directory or its subdirectory, whichever has the name of j's project, or else "".
+func projectDir(j *entropy.Job) string {
+	if j.Spec.Project == nil {
+		return ""
+	}
+	name := j.Spec.Project.Path
+	here, _ := os.Getwd() // after an error, the user must pass -O
+	resolved, _ := filepath.EvalSymlinks(here)
+	if name == filepath.Base(here) || name == filepath.Base(resolved) {
+		return "."
+	}
+	if info, err := os.Lstat(name); err == nil && info.IsDir() && filepath.IsLocal(name) && name == filepath.Base(name) && name[0] != '.' {
+		return name
+	}
+	return ""
+}
+
+// fetchProject downloads a job's changes to its project into dir, and prints their paths.
+func fetchProject(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
+	if p := j.Spec.Project; dir == "" && p != nil {
+		return cli.Usagef("job %s ran in a project named %q; run this command there, or choose a directory with -O", cli.JobRef(j), p.Path)
+	}
+	var bar *cli.Progress
+	observer := changes.Observer{
+		Notef: func(format string, args ...any) {
+			bar.Clear()
+			a.Notef("%s", cli.Printable(fmt.Sprintf(format, args...)))
+		},
+		Begin: func(files int, bytes int64) func(int64, int64) { bar = a.NewProgress(files, bytes); return bar.Add },
+	}
+	patience := a.NewPatience(cli.SendPatience)
+	return patience.Do(ctx, func() error {
+		written, err := changes.Fetch(ctx, service, j, dir, observer)
+		bar.Clear()
+		for _, name := range written {
+			patience.OK()
+			name = filepath.Join(dir, name)
+			if err := a.One(map[string]string{"path": name}, func() error { return a.Printf("%s\n", cli.Printable(name)) }); err != nil {
+				return err
+			}
+		}
+		return err
+	})
+}
+
+// noteChanges tells the submitter of a finished job how to fetch its changes, or which files it left behind.
+func noteChanges(a *cli.App, j *entropy.Job) {
+	if j.Spec.Project != nil && j.Spec.Batch == nil && (j.Array != nil || len(j.Deliveries()) > 0) {
+		where := ""
+		if projectDir(j) == "" {
+			where = " in the project's directory"
+		}
+		a.Notef("to get the files that job %[1]s wrote, run%[2]s: entropy fetch %[1]s", cli.JobRef(j), where)
+	}
+	for i, t := 0, j.LastAttempt(); t != nil && i < len(t.Notes); i++ {
+		if strings.HasPrefix(t.Notes[i], changes.LeftBehind) {
+			a.Notef("job %s: %s", cli.JobRef(j), cli.Printable(t.Notes[i]))
+		}
+	}
+}
+
+// awaitArtifacts waits for the artifacts of a canceled job, and returns its new record.
+func awaitArtifacts(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (*entropy.Job, error) {
+	if j.State != entropy.Canceled {
+		return j, nil
+	}
+	j, err := cli.Patiently(ctx, a, func() (*entropy.Job, error) { return changes.Await(ctx, service, j, a.Notef) })
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range j.Deliveries() {
+		if d.Problem != "" {
+			a.Notef("warning: job %s: %s", cli.JobRef(j), cli.Printable(d.Problem))
+		}
+	}
+	if err = changes.CheckArrived(j); err != nil && j.Spec.Array != nil { // the other members' files are still useful
+		a.Notef("warning: %v", err)
+		return j, nil
+	}
+	return j, err
+}
+
+// drawDeliveries prints the state of the files that follow a job's attempts.
+func drawDeliveries(a *cli.App, j *entropy.Job) {
+	title := "\nFiles:\n"
+	for i := 0; i < len(j.Attempts) && j.FilesDeletedAt == nil; i++ {
+		t := &j.Attempts[i]
+		for _, d := range t.Deliveries {
+			for _, line := range describeDelivery(j, &d) {
+				a.Printf("%s  attempt %d on %s: %s\n", title, t.Number, changes.WorkerOf(t, d.AssignmentID), cli.Printable(line))
+				title = ""
+			}
+		}
+	}
+}
+
+func describeDelivery(j *entropy.Job, d *entropy.FileDelivery) (lines []string) {
+	switch until := d.ExpiresAt.Format(time.DateOnly); {
+	case d.Pending:
+		lines = append(lines, "in transit")
+	case d.Changes == nil:
+	case time.Now().After(d.ExpiresAt):
+		lines = append(lines, "its changes expired on "+until)
+	default:
+		lines = append(lines, fmt.Sprintf("changed %s (%s), kept until %s; download with: entropy fetch %s",
+			human.Count(d.Changes.Files, "file"), human.Size(d.Changes.Size), until, cli.JobRef(j)))
+	}
+	if d.Problem != "" {
+		lines = append(lines, d.Problem)
+	}
+	return lines
+}

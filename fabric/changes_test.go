@@ -1,0 +1,82 @@
+package fabric_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/project"
+)
+
+// deliverChanges runs a job in a project. As its worker, it reports changes whose only valid entry is the file "result".
+func (m *model) deliverChanges(id entropy.JobID) {
+	ctx, dir, text := m.t.Context(), m.t.TempDir(), "result of "+string(id)
+	m.must(os.WriteFile(dir+"/code", nil, 0o644))
+	p, _, err := project.Upload(ctx, m.control.Service(), dir, project.Options{})
+	m.must(err)
+	a := m.startJob(id, entropy.JobSpec{Project: p})
+	c := entropy.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: entropy.OutcomeSucceeded, FilesFollow: true}
+	complete := func() {
+		r, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
+		if err != nil || r[0].Verdict != entropy.VerdictAccepted || r[0].AwaitsFiles != c.FilesFollow {
+			m.t.Fatal(r, err)
+		}
+	}
+	complete()
+	manifest := tree.Manifest{Entries: []tree.Entry{{Kind: tree.Link, Path: "up", Target: ".."}, {Kind: tree.Link, Path: "far", Target: "self/.."}}}
+	file := func(name string) entropy.Input {
+		return entropy.Input{Path: name, SHA256: sumOf(text), Size: int64(len(text))}
+	}
+	m.must(manifest.AddInputs([]entropy.Input{file("result"), file(".git/hooks/pre-commit"), file(".GIT/config")}))
+	for _, blob := range []string{text, string(manifest.Encode())} {
+		u := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: sumOf(blob), Size: int64(len(blob)), Changes: 1}
+		_, err := m.worker.StageArtifact(ctx, u, strings.NewReader(blob))
+		m.must(err)
+		c.Blobs = append(c.Blobs, entropy.Artifact{SHA256: u.SHA256, Size: u.Size})
+	}
+	c.FilesFollow, c.Delivery = false, &entropy.FileDelivery{Changes: &entropy.Tree{SHA256: c.Blobs[1].SHA256}}
+	complete()
+	complete()
+}
+
+// A job's changes survive a prune, and a backup restores them. Once deleted or expired, they leave the disk without an alarm.
+func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
+	blob := func(id string) string { return "store/blob/*/*" + sumOf("result of " + id)[8:] }
+	want := func(id string, kept bool) {
+		t.Helper()
+		paths, _, err := project.Fetch(ctx, m.control.Service(), entropy.JobID(id), t.TempDir())
+		stored, _ := filepath.Glob(filepath.Join(m.dir, blob(id)))
+		if kept != (err == nil) || kept != slices.Equal(paths, []string{"result"}) || kept != (len(stored) == 1) {
+			t.Fatalf("job %s: fetched %q, %v; stored %q", id, paths, err, stored)
+		}
+	}
+	expire := func(after time.Duration) {
+		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(after)))
+		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(after)))
+	}
+	m.deliverChanges("kept")
+	m.deliverChanges("deleted")
+	m.wantMissing(false)
+	m.wantMissing(false, m.lose(blob("kept"))...)
+	m.wantMissing(true)
+	m.putRule(entropy.RetentionRule{Files: entropy.Duration(90 * oneDay)})
+	m.settle(0)
+	_, err := fabric.PruneAt(ctx, m.control, time.Now().Add(2*oneDay), false)
+	m.must(err)
+	_, err = m.control.Service().(entropy.DiskService).DeleteFiles(ctx, "deleted")
+	m.must(err)
+	expire(29 * oneDay)
+	want("kept", true)
+	want("deleted", false)
+	m.wantMissing(false)
+	expire(31 * oneDay)
+	want("kept", false)
+}

@@ -1,0 +1,92 @@
+package changes
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/pages"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// members returns j or, for an array, its members by index. A member that was retried is replaced by its retry.
+func members(ctx context.Context, service entropy.Service, j *entropy.Job) ([]*entropy.Job, error) {
+	if j.Array == nil {
+		return []*entropy.Job{j}, nil
+	}
+	jobs, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{OmitEnv: true, Array: j.ID}))
+	jobs = slices.DeleteFunc(jobs, func(m *entropy.Job) bool { return m.Spec.Array == nil })
+	slices.SortFunc(jobs, func(a, b *entropy.Job) int { return a.Spec.Array.Index - b.Spec.Array.Index })
+	if err == nil && j.Array.Retries != nil {
+		var retries []*entropy.Job
+		retries, err = pages.Collect(pages.Jobs(ctx, service.Jobs, j.RetriesFilter()))
+		jobs = j.FollowRetries(jobs, retries)
+	}
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		if jobs[i].Attempt > 1 { // a listing has only one attempt
+			jobs[i], err = service.Job(ctx, jobs[i].ID)
+		}
+	}
+	return jobs, err
+}
+
+// WorkerOf returns the worker that ran one of an attempt's assignments.
+func WorkerOf(t *entropy.Attempt, id entropy.AssignmentID) entropy.WorkerID {
+	if len(t.Members) > 0 {
+		return t.Members[t.Member(id)].WorkerID
+	}
+	return t.WorkerID
+}
+
+// Senders returns the workers from which a job's files are still in transit.
+func Senders(j *entropy.Job) (workers []entropy.WorkerID) {
+	for i := range j.Attempts {
+		for _, d := range j.Attempts[i].Deliveries {
+			if d.Pending && j.FilesDeletedAt == nil {
+				workers = append(workers, WorkerOf(&j.Attempts[i], d.AssignmentID))
+			}
+		}
+	}
+	return workers
+}
+
+// Await waits while a connected worker is sending files of a finished job, and returns its new record. If that takes a
+// while, it calls notef once.
+func Await(ctx context.Context, service entropy.Service, j *entropy.Job, notef func(string, ...any)) (_ *entropy.Job, err error) {
+	const quickPolls, emptyPolls = 7, 30 // after emptyPolls, a worker that holds no results counts as having lost the files
+	for poll := 0; len(Senders(j)) > 0; poll++ {
+		if poll == quickPolls {
+			notef("waiting for the files of job %s, which are in transit from worker %s", shipped.Name(j), Senders(j)[0])
+		}
+		if poll >= quickPolls {
+			workers, err := service.Workers(ctx)
+			sending := func(w entropy.WorkerInfo) bool {
+				empty := poll > emptyPolls && w.Spooled == 0 && w.LastHeartbeat != nil && w.LastHeartbeat.After(j.FinishedAt.Add(time.Second))
+				return w.State == entropy.WorkerAlive && !empty && slices.Contains(Senders(j), w.ID)
+			}
+			if err == nil && !slices.ContainsFunc(workers, sending) {
+				return service.Job(ctx, j.ID)
+			}
+		}
+		if poll > 0 {
+			if err := retry.Sleep(ctx, 8*time.Millisecond<<min(poll, quickPolls)); err != nil {
+				return nil, err
+			}
+		}
+		if j, err = service.Job(ctx, j.ID); err != nil {
+			return nil, err
+		}
+	}
+	return j, nil
+}
+
+// CheckArrived returns an error if files are still in transit after [Await].
+func CheckArrived(j *entropy.Job) error {
+	if workers := Senders(j); len(workers) > 0 {
+		return entropy.Errorf(entropy.CodeConflict, "files of job %s have not arrived: worker %s is not connected, or no longer has them",
+			shipped.Name(j), workers[0])
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package changes
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// record remembers which version of each path was last fetched into a directory. It is an append-only file in the user's
+// cache, with lines of the form "VERSION MILLISECONDS PATH", which the Python client shares. Without it, a fetch takes
+// earlier results for the user's edits, and keeps them.
+type record struct {
+	file   string
+	latest map[string]fetched
+	added  []byte
+}
+
+type fetched struct {
+	version string
+	ended   int64 // when the job that wrote it ended, in Unix milliseconds
+}
+
+// readRecord loads the record of a directory, whose path must be absolute and free of links.
+func readRecord(dir string) *record {
+	r := &record{latest: map[string]fetched{}}
+	if cache, err := os.UserCacheDir(); err == nil {
+		r.file = filepath.Join(cache, "entropy", "changes", tree.Sum([]byte(dir)))
+	}
+	text, _ := os.ReadFile(r.file) // save reports an unusable file
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if fields := strings.SplitN(line, " ", 3); len(fields) == 3 {
+			if ended, err := strconv.ParseInt(fields[1], 10, 64); err == nil {
+				r.latest[fields[2]] = fetched{fields[0], ended}
+			}
+		}
+	}
+	return r
+}
+
+func (r *record) add(name string, f fetched) {
+	if old := r.latest[name]; old.version != f.version || old.ended < f.ended {
+		r.latest[name], r.added = f, fmt.Appendf(r.added, "%s %d %s\n", f.version, f.ended, name)
+	}
+}
+
+func (r *record) save() error {
+	if len(r.added) == 0 {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(r.file), 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(r.file, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(r.added)
+	return cmp.Or(err, f.Close())
+}

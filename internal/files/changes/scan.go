@@ -1,0 +1,131 @@
+// Package changes carries what a job wrote in its project back to the user's directory.
+//
+// When the job's processes have ended, the supervisor lists the changes with [Scan], which reads no content. After the
+// job's end is reported, the agent uploads them as a tree with [List.Upload]. A client applies the tree with [Fetch].
+package changes
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/jobfs"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// LeftBehind begins the note that names the files of a job without a project.
+const LeftBehind = "left behind and deleted: "
+
+// List holds the entries that a job wrote. A file's SHA256 is that of the version that the job was given, if any.
+type List struct {
+	Entries []tree.Entry
+	Problem string // why the list is incomplete
+}
+
+// Start describes a working directory before its job ran.
+type Start struct {
+	Entries map[string]*tree.Entry // by path
+	Placed  time.Time              // see [collect.Wanted]
+}
+
+// Scan lists the entries of dir that are new or were written, except environments, caches and .git.
+func Scan(dir string, start *Start) (l List) {
+	root, err := os.OpenRoot(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return l
+	} else if err != nil {
+		return List{Problem: "the working directory cannot be read"}
+	}
+	defer root.Close()
+	_ = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
+		switch {
+		case err != nil, name == ".":
+		case len(l.Entries) == entropy.MaxTreeEntries:
+			l.Problem = fmt.Sprintf("the job changed more than %d files", entropy.MaxTreeEntries)
+			return fs.SkipAll
+		case InGit(d.Name()) || start.Entries[name] == nil && !d.Type().IsRegular() && disposable(root, name):
+			if d.IsDir() {
+				return fs.SkipDir
+			}
+		case !entropy.LocalPath(name):
+			l.Problem = "a file name has a line break, or is not valid UTF-8"
+		default:
+			err = l.add(root, name, d, start)
+		}
+		if err != nil {
+			l.Problem = "a file or directory cannot be read"
+		}
+		return nil
+	})
+	return l
+}
+
+// disposable reports whether a directory is an installed environment or a cache. CACHEDIR.TAG does not count, because
+// build tools put it beside their results.
+func disposable(root *os.Root, dir string) bool {
+	base := path.Base(dir)
+	return base == "node_modules" || base == ".venv" || shipped.IsCache(base+"/") || jobfs.IsEnvironment(root, dir)
+}
+
+// InGit reports whether a path has an element that some file system takes for .git.
+func InGit(name string) bool {
+	return slices.ContainsFunc(strings.FieldsFunc(name, func(r rune) bool { return r == '/' || r == '\\' }), func(element string) bool {
+		return strings.EqualFold(strings.TrimRight(element, ". "), ".git") || strings.EqualFold(element, "git~1")
+	})
+}
+
+// add lists an entry, unless it is unchanged.
+func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) error {
+	var old tree.Entry
+	if e := start.Entries[name]; e != nil {
+		old = *e
+	}
+	switch d.Type() {
+	case fs.ModeDir:
+		if old.Kind != tree.Dir {
+			l.Entries = append(l.Entries, tree.Entry{Kind: tree.Dir, Path: name})
+		}
+	case fs.ModeSymlink:
+		target, err := root.Readlink(name)
+		if err != nil || target == old.Target {
+			return err
+		}
+		if strings.Contains(target, "\n") {
+			return fs.ErrInvalid
+		}
+		if strings.HasPrefix(target, root.Name()+"/") {
+			target, _ = filepath.Rel(path.Join(root.Name(), name, ".."), target) // cannot fail: both paths are absolute
+		}
+		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Link, Path: name, Target: target})
+	case 0:
+		info, err := d.Info()
+		if err != nil || old.Kind == tree.File && old.Size == info.Size() && start.untouched(name, info) {
+			return err
+		}
+		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the agent must not upload what the job may not read
+		if err != nil {
+			return err
+		}
+		f.Close()
+		l.Entries = append(l.Entries, tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size(),
+			SHA256: old.SHA256, Modified: info.ModTime().UnixNano()})
+	}
+	return nil
+}
+
+// untouched reports whether a file is still the one that the job was given. Renaming a directory puts other files at
+// a path without writing them, so the original's modification time must match too.
+func (s *Start) untouched(name string, info fs.FileInfo) bool {
+	original := s.Entries[name].Modified
+	return !collect.WrittenSince(info, s.Placed) && (original == 0 || original == info.ModTime().UnixNano())
+}
