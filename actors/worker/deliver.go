@@ -38,6 +38,8 @@ type result struct {
 	wait      *retry.Backoff // backoff after a "retry" verdict
 	rejected  error          // why the control plane did not take the files that follow its completion
 
+	early []entropy.Artifact // the artifacts of a canceled job that were uploaded before its completion
+
 	attaches bool                // its output and artifacts are attached to the completion
 	attached *entropy.Attachment // the attachment, loaded only while it is being reported
 
@@ -53,7 +55,7 @@ type result struct {
 type outbox struct {
 	ready     *queue[*result] // ready to report
 	uploads   *queue[*result] // have files to upload first
-	stopped   *queue[*result] // canceled jobs, which upload only their output first
+	stopped   *queue[*result] // canceled jobs, which upload only their output and small artifacts first
 	following *queue[*result] // reported, with files to deliver
 	room      chan struct{}   // semaphore with one token for each tracked result
 
@@ -322,7 +324,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	for i, r := range batch {
 		items[i] = r.exit.Completion
 		items[i].Attached = r.attached
-		s.announceFiles(&items[i], &r.exit)
+		s.announceFiles(&items[i], r)
 		items[i].Decisive = items[i].Decisive && s.reg.Grants                // a control plane without grants refuses the field
 		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count the attempt as lost
 			items[i].Reason = entropy.ReasonPreempt

@@ -18,21 +18,49 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
-// A canceled job's artifacts and a job's changes to its project follow the completion, so that they never delay the
+// A canceled job's large artifacts and a job's changes to its project follow the completion, so that they never delay the
 // job's end. The exit stays in the spool until they have arrived. After any interruption the delivery starts again with
 // the completion, whose reply tells whether the control plane still awaits the files.
 
 // errInterrupted means that a delivery must start again.
 var errInterrupted = errors.New("the delivery was interrupted")
 
-// announceFiles changes an exit's completion to tell the control plane whether files follow.
-func (s *session) announceFiles(c *entropy.Completion, x *spool.Exit) {
-	switch {
+// maxEarly limits the artifacts that a canceled job uploads before it ends, in bytes.
+const maxEarly = 16 << 20
+
+// stageEarly uploads a canceled job's artifacts up to maxEarly, because clients may read those as soon as the job has
+// ended. It returns the ones that it stored. The others follow the completion, which is also when errors are handled.
+func (s *session) stageEarly(r *result) []entropy.Artifact {
+	if !s.reg.FilesFollow || r.reuploads > 0 || r.exit.Completion.Message == stoppedInUpload {
+		return nil
+	}
+	part, room := &result{exit: r.exit}, int64(maxEarly)
+	x, c := &part.exit, &part.exit.Completion
+	x.Files, c.Artifacts = nil, nil
+	for i, a := range r.exit.Completion.Artifacts {
+		if a.Size <= room {
+			x.Files, c.Artifacts, room = append(x.Files, r.exit.Files[i]), append(c.Artifacts, a), room-a.Size
+		}
+	}
+	if len(s.hashArtifacts(x)) > 0 {
+		return nil
+	}
+	lost, finished := s.stageHashed(part)
+	unstored := map[string]bool{}
+	for i := range lost {
+		unstored[c.Artifacts[i].SHA256] = true
+	}
+	return slices.DeleteFunc(c.Artifacts, func(a entropy.Artifact) bool { return !finished || unstored[a.SHA256] })
+}
+
+// announceFiles changes a result's completion to tell the control plane whether files follow.
+func (s *session) announceFiles(c *entropy.Completion, r *result) {
+	switch x := &r.exit; {
 	case !s.reg.FilesFollow && x.Changes:
 		c.Notes = append(slices.Clip(c.Notes), "its changes to the project were not kept, because the control plane runs an earlier release")
 	case !s.reg.FilesFollow:
 	case over(x) && len(x.Files) > 0:
-		c.Artifacts, c.FilesFollow = nil, true
+		c.Artifacts, c.FilesFollow = r.early, x.Changes || len(r.early) < len(x.Files)
 	default:
 		c.FilesFollow = x.Changes
 	}
@@ -79,6 +107,7 @@ func (s *session) deliverFilesOf(r *result) error {
 	undeclared.Restore(s.n.workspaceOf(r))
 	problem := r.rejected
 	if problem == nil && over(x) {
+		r.missing = nil // it covers only the early artifacts
 		if err := s.stageAll(r); err != nil {
 			return err
 		}

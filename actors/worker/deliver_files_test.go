@@ -29,21 +29,25 @@ func (f *fabric) awaitFiles(t testing.TB, a *attempt) *entropy.Attempt {
 // runIn runs a script in a project until it ends, with the command "exit N" or by "cancel".
 func (f *fabric) runIn(t *testing.T, id, dir, text, end string, artifacts ...string) *attempt {
 	ready := filepath.Join(t.TempDir(), "ready")
-	spec := script(text + strings.Replace(end, "cancel", "touch "+ready+"; exec sleep 1000", 1))
+	spec := script(text + strings.Replace(end, "cancel", "touch "+ready+" || echo ready; exec sleep 1000", 1)) // a job account cannot reach the file
 	var err error
 	spec.Project, _, err = project.Upload(t.Context(), f.sys, dir, project.Options{})
 	f.must(err)
 	spec.Artifacts, spec.Retry.MaxAttempts = artifacts, 1
 	a := f.submit(id, spec)
 	if end == "cancel" {
-		await.Until(t, "the job has written its files", func() bool { _, err := os.Stat(ready); return err == nil })
+		await.Until(t, "the job has written its files", func() (printed bool) {
+			f.do(func() { printed = f.output(a, "stdout") != "" })
+			_, err := os.Stat(ready)
+			return printed || err == nil
+		})
 		f.cancel(a)
 	}
 	f.awaitDone(t, a)
 	return a
 }
 
-// proves J-14: a canceled job ends before any file is uploaded, and its files arrive after restarts of both sides.
+// proves J-14: a canceled job ends before a large file is uploaded, and its files arrive after restarts of both sides.
 func TestFilesFollowAcrossRestarts(t *testing.T) {
 	testenv.Integration(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
@@ -65,6 +69,23 @@ func TestFilesFollowAcrossRestarts(t *testing.T) {
 	}
 	if paths, _, err := project.Fetch(t.Context(), f.sys, a.job, dir); err != nil || !slices.Equal(paths, []string{"log", "model"}) {
 		t.Error(paths, err)
+	}
+}
+
+func TestSmallArtifactsArriveWithTheCancel(t *testing.T) {
+	testenv.Integration(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	f, dir := newFabric(t), t.TempDir()
+	f.must(os.WriteFile(dir+"/code", nil, 0o644))
+	f.startNode(Config{Exec: true})
+	for large, text := range []string{"", "head -c 20000000 /dev/zero >large; "} {
+		a := f.runIn(t, fmt.Sprint("j", large), dir, "cd $ENTROPY_ARTIFACT_DIR; printf 1 >small; "+text, "cancel")
+		if c := a.completion; len(c.Artifacts) != 1 || c.Artifacts[0].SHA256 != digest([]byte("1")) || c.FilesFollow != (large > 0) {
+			t.Errorf("the job ended with %+v", c)
+		}
+		if got := f.awaitFiles(t, a).Artifacts; len(got) != 1+large {
+			t.Errorf("after the delivery: %+v", got)
+		}
 	}
 }
 

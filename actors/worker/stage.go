@@ -44,11 +44,18 @@ var errAmended = errors.New("the result was replaced")
 // upload unfinished. Files that cannot be uploaded are removed from the result: it then returns errAmended, and
 // Node.pump delivers the amended result.
 func (s *session) stageAll(r *result) error {
-	if lost := s.hashArtifacts(&r.exit); s.ctx.Err() != nil {
-		return nil
-	} else if len(lost) > 0 {
-		return s.leaveOut(r, lost)
+	lost := s.hashArtifacts(&r.exit)
+	if len(lost) == 0 {
+		lost, _ = s.stageHashed(r)
 	}
+	if len(lost) == 0 || s.ctx.Err() != nil {
+		return nil
+	}
+	return s.leaveOut(r, lost)
+}
+
+// stageHashed uploads artifacts whose digests are known. If it finishes, it returns the permanent errors by index.
+func (s *session) stageHashed(r *result) (_ map[int]error, finished bool) {
 	c := &r.exit.Completion
 	wanted := make(map[string]bool, len(c.Artifacts)) // keyed by hash, so that identical files are uploaded once
 	for _, a := range c.Artifacts {
@@ -99,10 +106,10 @@ func (s *session) stageAll(r *result) error {
 		})
 	}
 	work.Wait()
-	if len(lost) == 0 || undecidable || s.ctx.Err() != nil {
-		return nil
+	if undecidable || s.ctx.Err() != nil {
+		return nil, false
 	}
-	return s.leaveOut(r, lost)
+	return lost, true
 }
 
 // needsFiles reports whether a result depends on its files: without them, a success would be false, and requeuing a

@@ -16,10 +16,12 @@ import (
 // fetched, and while their results are being uploaded.
 
 const (
-	// stoppedUploadTimeout limits the time for uploading the output of a canceled or superseded attempt.
+	// stoppedUploadTimeout limits the time for uploading the output and small artifacts of a canceled or superseded attempt.
 	stoppedUploadTimeout = 10 * time.Second
 	// fetchCancelTimeout is how long to wait for a canceled fetch to return.
 	fetchCancelTimeout = 5 * time.Second
+	// stoppedInUpload is the message of a withdrawn result.
+	stoppedInUpload = "stopped while its results were being uploaded"
 )
 
 // halt is the reason why an ACKed assignment will not run. The zero value means that it runs.
@@ -139,7 +141,7 @@ func (n *Node) amendWithdrawn(r *result) {
 	x := r.exit
 	x.Checkpoint = false
 	c := &x.Completion
-	c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeStopped, r.withdrawn, "stopped while its results were being uploaded", nil
+	c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeStopped, r.withdrawn, stoppedInUpload, nil
 	if r.withdrawn != entropy.ReasonCancel {
 		x.Files, c.Artifacts = nil, nil
 	}
@@ -176,7 +178,7 @@ func (s *session) sending(r *result) (*session, func()) {
 	return &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}, cancel
 }
 
-// finishStopped uploads the output of canceled and superseded attempts. They have their own queue and a
+// finishStopped uploads the output and small artifacts of canceled and superseded attempts. They have their own queue and a
 // time limit, so that they are reported promptly.
 func (s *session) finishStopped() {
 	for {
@@ -192,6 +194,7 @@ func (s *session) finishStopped() {
 		ctx, cancel := context.WithTimeout(s.ctx, stoppedUploadTimeout)
 		u := &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}
 		u.finishLogs(r)
+		r.early = u.stageEarly(r)
 		late := ctx.Err() != nil
 		cancel()
 		switch {
@@ -208,7 +211,7 @@ func (s *session) finishStopped() {
 	}
 }
 
-// over reports whether an attempt was canceled or superseded, so that its end is reported before its artifacts.
+// over reports whether an attempt was canceled or superseded, so that its end is reported before its large artifacts.
 func over(x *spool.Exit) bool {
 	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason, x)
 }

@@ -93,9 +93,11 @@ func (t *Attempt) addMemberFiles(rank int, files []Artifact) {
 	alone := Attempt{Members: make([]JobMember, rank+1)}
 	alone.Members[rank].Artifacts = files
 	named, _ := alone.memberFiles()
-	if len(named) > 0 && slices.Contains(t.Artifacts, named[0]) { // they came with a completion that crossed the cancel
-		return
+	delivered := make(map[string]bool, len(named))
+	for _, a := range named {
+		delivered[a.Name] = true
 	}
+	t.Artifacts = slices.DeleteFunc(slices.Clone(t.Artifacts), func(a Artifact) bool { return delivered[a.Name] }) // some came with the completion
 	named = named[:min(len(named), MaxJobArtifacts-len(t.Artifacts))]
 	if t.Artifacts = slices.Concat(t.Artifacts, named); len(named) < len(files) {
 		t.Notes = append(slices.Clip(t.Notes), fmt.Sprintf("%d files were left out: a job keeps at most %d", len(files)-len(named), MaxJobArtifacts))
