@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/project"
 )
 
 // inPrivateNamespace returns the command of a supervisor whose mounts neither the agent nor a container daemon sees.
@@ -35,6 +37,32 @@ func TestRenamedInputsKeepTheirContentAsArtifacts(t *testing.T) {
 	spec.Project = f.storeProject()
 	if c := f.mustSucceed(t, "renames", spec); len(c.Artifacts) != 3 || len(c.Notes) > 0 {
 		t.Errorf("artifacts %+v, notes %q", c.Artifacts, c.Notes)
+	}
+}
+
+// Changes are uploaded after the overlay is gone, when a file that was only renamed or linked would read as zeros.
+func TestChangesOfAMountedProject(t *testing.T) {
+	needMounts(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	f, dir := newFabric(t), t.TempDir()
+	f.must(os.Mkdir(dir+"/d", 0o755))
+	f.must(os.WriteFile(dir+"/d/inner", []byte("inner"), 0o644))
+	for i := range mountFiles {
+		f.must(os.WriteFile(fmt.Sprint(dir, "/", i), fmt.Append(nil, "old", i), 0o644))
+	}
+	f.startNode(Config{Exec: true, RunAs: RunAsJob})
+	want := map[string]string{"made": "new", "1": "old1+", "moved": "old2", "linked": "old3", "5": "old4", "e/inner": "inner"}
+	for i, end := range []string{"exit 0", "cancel"} {
+		a := f.runIn(t, fmt.Sprint("j", i), dir, `set -e; test $(stat -f -c %T .) = overlayfs; test $(id -u) != 0; umask 077
+			printf new >made; printf + >>1; mv 2 moved; ln 3 linked; mv 4 5; chmod 500 6; touch 7; rm 8; mv d e; `, end, "moved")
+		f.awaitFiles(t, a)
+		got, out := a.completion, t.TempDir()
+		if _, _, err := project.Fetch(t.Context(), f.sys, a.job, out); err != nil || !maps.Equal(f.contents(out), want) {
+			t.Errorf("%s: fetched %q, %v", end, f.contents(out), err)
+		}
+		if len(got.Artifacts) != 1 || got.Artifacts[0].SHA256 != digest([]byte("old2")) {
+			t.Errorf("%s: artifacts %+v", end, got.Artifacts)
+		}
 	}
 }
 

@@ -3,7 +3,6 @@ package undeclared
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -42,17 +41,41 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed t
 	if len(list.Entries) == 0 && list.Problem == "" {
 		return false, nil
 	}
+	if plan.MountWorkdir {
+		if err := retain(d, plan, dir, list.Entries); err != nil {
+			return true, err
+		}
+	}
+	text, err := json.Marshal(list)
+	if err != nil {
+		return true, err
+	}
+	return true, os.WriteFile(d.Path()+listFile, text, 0o600)
+}
+
+// retain copies the content of the listed files out of the layers. That changes the modification time of a file that was
+// only renamed or linked, so it updates the entries.
+func retain(d workspace.Dir, plan *workspace.Plan, dir string, entries []tree.Entry) error {
 	var files []spool.File
-	for _, e := range list.Entries {
+	for _, e := range entries {
 		if e.Kind == tree.File {
 			files = append(files, spool.File{Root: dir, Name: e.Path})
 		}
 	}
-	text, err := json.Marshal(list)
-	if err := errors.Join(err, d.Retain(plan, files)); err != nil {
-		return true, err
+	if err := d.Retain(plan, files); err != nil {
+		return err
 	}
-	return true, os.WriteFile(d.Path()+listFile, text, 0o600)
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for i, e := range entries {
+		if info, err := root.Lstat(e.Path); err == nil && e.Kind == tree.File { // the upload reports a missing file
+			entries[i].Modified = info.ModTime().UnixNano()
+		}
+	}
+	return nil
 }
 
 // givenEntries returns what the layers put into the working directory. The project's files have modification times.
