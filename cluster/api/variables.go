@@ -19,6 +19,7 @@ func (s *Server) shown(ctx context.Context, j *entropy.Job) *entropy.Job {
 }
 
 func shownJob(ctx context.Context, records rights.Records, j *entropy.Job) *entropy.Job {
+	j = hideChanges(ctx, records, j)
 	if who := entropy.PrincipalFrom(ctx); j == nil || len(j.Spec.Env) == 0 || redact.SeesAll(who) || rights.SetVariables(ctx, records, who, j) {
 		return j
 	}

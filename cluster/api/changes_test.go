@@ -1,0 +1,31 @@
+package api
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
+)
+
+func TestOnlyOwnerAndAdminsSeeTheHashOfChanges(t *testing.T) {
+	sum := strings.Repeat("a", 64)
+	d := entropy.FileDelivery{Changes: &entropy.Tree{SHA256: sum, Files: 2}}
+	person := func(name string, level entropy.Role) entropy.Principal {
+		return entropy.Principal{Role: entropy.RolePerson, Name: name, Level: level}
+	}
+	owner, admin := person("alice", entropy.RoleUser), person("root", entropy.RoleAdmin)
+	j := &entropy.Job{Principal: owner.String(), Attempts: []entropy.Attempt{{Deliveries: []entropy.FileDelivery{d}}}}
+	for _, who := range []entropy.Principal{person("olga", entropy.RoleOperator), person("carol", entropy.RoleUser), owner, admin} {
+		got := shownJob(entropy.WithPrincipal(t.Context(), who), nil, j).Deliveries()[0].Changes
+		if (got.SHA256 == sum) != (who.Name == owner.Name || who.Name == admin.Name) || got.Files != 2 {
+			t.Errorf("%s sees %+v", who, got)
+		}
+	}
+	attrs, err := json.Marshal(entropy.JobAttrs{Delivery: &d})
+	public := string(redact.Attrs(&entropy.Event{EntityID: entropy.KindJob + ":a", Attrs: attrs}))
+	if err != nil || strings.Contains(public, sum) || !strings.Contains(public, `"files":2`) {
+		t.Errorf("the event shows %s, %v", public, err)
+	}
+}
