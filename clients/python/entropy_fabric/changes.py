@@ -37,6 +37,17 @@ class _Entry(NamedTuple):
     offset: int = 0
 
 
+class _Fetched(NamedTuple):
+    version: str = _ABSENT
+    ended: int = 0  # when its job ended, in Unix milliseconds
+    job: str = ""
+
+
+def _name(job: "Job") -> str:
+    member = job.info["spec"].get("array") or {}
+    return f"{member['number']}_{member.get('index', 0)}" if member.get("number") else str(job.number or job.id)
+
+
 def _link_version(target: str) -> str:
     return "l" + hashlib.sha256(os.fsencode(target)).hexdigest()
 
@@ -103,15 +114,16 @@ class _Fetch:
         directory.mkdir(parents=True, exist_ok=True)
         self.client, self.root, self.submitted = client, directory.resolve(), submitted
         self.written: List[str] = []
+        self.moved: List[str] = []
         self.missing: List[str] = []
         self.projects: Dict[str, Dict[str, str]] = {}
         self.record = Path(_cache_directory()).with_name("changes") / hashlib.sha256(os.fsencode(self.root)).hexdigest()
-        self.fetched: Dict[str, Tuple[str, int]] = {}  # by path: the version, and when its job ended
+        self.fetched: Dict[str, _Fetched] = {}  # by path
         self.added: List[str] = []
         for line in self.record.read_bytes().decode(errors="replace").split("\n") if os.access(self.record, os.R_OK) else ():
-            fields = line.split(" ", 2)
-            if len(fields) == 3 and fields[1].isdigit():
-                self.fetched[fields[2]] = fields[0], int(fields[1])
+            fields = line.split(" ", 3)
+            if len(fields) == 4 and fields[1].isdigit():
+                self.fetched[fields[3]] = _Fetched(fields[0], int(fields[1]), fields[2])
 
     def save_record(self) -> None:
         try:
@@ -153,33 +165,46 @@ class _Fetch:
                 digest.update(piece)
         return digest.hexdigest()
 
+    def started_from(self, job: "Job", name: str, version: str) -> bool:
+        return version != _DIRECTORY and version == self.projects[job.info["spec"]["project"]["tree"]].get(name)
+
     def choose(self, job: "Job", e: _Entry) -> Tuple[str, str]:
         """Returns the path at which an entry belongs, and the version that is there."""
-        spec, local = job.info["spec"], self.version(e.path)
-        version, ended = self.fetched.get(e.path, (_ABSENT, 0))
-        given = local != _DIRECTORY and local == self.projects[spec["project"]["tree"]].get(e.path)
-        submitted = _milliseconds(job.info["created_at"]) if spec.get("retry_of") else self.submitted
-        if local in (_ABSENT, e.version) or (ended <= submitted if version == local else given):
+        local, last = self.version(e.path), self.fetched.get(e.path, _Fetched())
+        submitted = _milliseconds(job.info["created_at"]) if job.info["spec"].get("retry_of") else self.submitted
+        if local in (_ABSENT, e.version) or (last.ended <= submitted if last.version == local else self.started_from(job, e.path, local)):
             return e.path, local
-        member = spec.get("array") or {}
-        name = f"{member['number']}_{member.get('index', 0)}" if member.get("number") else job.number or job.id
-        for suffix in ["", *(f".{n}" for n in range(2, 100))]:
-            path = f"job-{name}{suffix}.files/{e.path}"
+        return self.choose_aside(_name(job), e.path, e.version)
+
+    def choose_aside(self, job: str, name: str, version: str) -> Tuple[str, str]:
+        """Returns a path in one of a job's folders that is free or has the given version, and the version that is there."""
+        for suffix in ["", *(f".{n}" for n in range(2, 101))]:
+            path = f"job-{job}{suffix}.files/{name}"
             local = self.version(path)
-            if local in (_ABSENT, e.version):
+            if local in (_ABSENT, version):
                 return path, local
-        raise EntropyError(f"cannot find a place for {e.path!r}", "fetch the job into an empty directory")
+        raise EntropyError(f"cannot find a place for {name!r}", "fetch the job into an empty directory")
+
+    def move(self, source: Path, path: str, *, aside: bool) -> None:
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
+        os.replace(source, self.root / path)
+        ignore = path.partition("/")[0] + "/.gitignore"
+        if aside and self.version(ignore) == _ABSENT:
+            (self.root / ignore).write_bytes(b"*\n")
+
+    def keep_earlier_result(self, name: str) -> None:
+        """Moves a fetched file to the folder of the job that wrote it, because it may be the only copy."""
+        path, _ = self.choose_aside(self.fetched[name].job, name, self.fetched[name].version)
+        self.move(self.root / name, path, aside=True)
+        self.moved.append(path)
 
     def note(self, job: "Job", e: _Entry, path: str) -> None:
-        ended, old = _milliseconds(job.info["finished_at"]), self.fetched.get(path, (_ABSENT, 0))
+        ended, old = _milliseconds(job.info["finished_at"]), self.fetched.get(path, _Fetched())
         if path != e.path:
             log.warning("you or another job changed %r, so it was kept; this job's version is %r", e.path, path)
-            ignore = path.split("/")[0] + "/.gitignore"
-            if self.version(ignore) == _ABSENT:
-                (self.root / ignore).write_text("*\n")
-        elif old[0] != e.version or old[1] < ended:
-            self.fetched[path] = e.version, ended
-            self.added.append(f"{e.version} {ended} {path}\n")
+        elif old.version != e.version or old.ended < ended:
+            self.fetched[path] = _Fetched(e.version, ended, _name(job))
+            self.added.append(f"{e.version} {ended} {_name(job)} {path}\n")
 
     def write(self, job: "Job", e: _Entry, content: "IO[bytes] | None") -> None:
         parent = posixpath.dirname(e.path)
@@ -190,8 +215,9 @@ class _Fetch:
             else:
                 _copy(content, e, temporary)
             path, local = self.choose(job, e)  # again, because the user may have edited the file during the download
-            (self.root / path).parent.mkdir(parents=True, exist_ok=True)
-            os.replace(temporary, self.root / path)
+            if local not in (_ABSENT, e.version) and not self.started_from(job, path, local):
+                self.keep_earlier_result(path)
+            self.move(temporary, path, aside=path != e.path)
         finally:
             temporary.unlink(missing_ok=True)
         self.note(job, e, path)
@@ -282,6 +308,8 @@ def fetch(client: "Client", whole: "Job", jobs: Sequence["Job"], directory: Path
                 run.missing.append(str(problem))
     finally:
         run.save_record()
+        if run.moved:
+            log.warning("moved earlier results to %s%s", ", ".join(map(repr, run.moved[:5])), " and more" if run.moved[5:] else "")
     if run.missing:
         raise EntropyError("the fetch is incomplete: " + "; ".join(run.missing[:5]), "all other files were written")
     return [directory / path for path in run.written]

@@ -51,6 +51,8 @@ class TestProjects(unittest.TestCase):
         with self.assertLogs("entropy_fabric", "WARNING"):
             client.submit(["sh", "-c", script, "2"], project=self.project).wait(PATIENCE).fetch(self.project)
         self.assertEqual([(self.project / name).read_text() for name in ("out/last", "out/b")], ["2\n", "mine"])
+        self.assertEqual((self.project / f"job-{first.number}.files/out/a").read_text(), "1\n")
+        self.assertFalse((self.project / f"job-{first.number}.files/state").exists())  # the second job started from it
         sweep = client.map(["sh", "-c", "echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
 

@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ type directory struct {
 	submitted int64           // when the fetched job was submitted, in Unix milliseconds
 	dirs      map[string]bool // paths that are known to be directories
 
-	written, replaced, aside []string
+	written, replaced, moved, aside []string
 }
 
 func (d *directory) version(ctx context.Context, name string) string {
@@ -97,15 +98,23 @@ const maxAsides = 100
 
 // choose returns the folder in which a change belongs, which is "" unless it conflicts, and the version that is there.
 func (d *directory) choose(ctx context.Context, c *change) (folder, local string, _ error) {
+	if local = d.version(ctx, c.Path); local == absent || local == versionOf(c.Entry) || d.unedited(c, local) {
+		return "", local, nil
+	}
+	return d.chooseAside(ctx, c.job, c.Path, versionOf(c.Entry))
+}
+
+// chooseAside returns the first of a job's folders in which a path is free or has the given version, and the version that is there.
+func (d *directory) chooseAside(ctx context.Context, job, name, version string) (folder, local string, _ error) {
 	for n := 1; n <= maxAsides && ctx.Err() == nil; n++ {
-		if local = d.version(ctx, path.Join(folder, c.Path)); local == absent || local == versionOf(c.Entry) || n == 1 && d.unedited(c, local) {
+		if folder = "job-" + job + ".files"; n > 1 {
+			folder = fmt.Sprintf("job-%s.%d.files", job, n)
+		}
+		if local = d.version(ctx, path.Join(folder, name)); local == absent || local == version {
 			return folder, local, nil
 		}
-		if folder = "job-" + c.job + ".files"; n > 1 {
-			folder = fmt.Sprintf("job-%s.%d.files", c.job, n)
-		}
 	}
-	return "", "", fmt.Errorf("cannot find a place for %q; fetch the job into an empty directory", c.Path)
+	return "", "", cmp.Or(ctx.Err(), fmt.Errorf("cannot find a place for %q; fetch the job into an empty directory", name))
 }
 
 // has reports whether a change is already in its place.
@@ -120,7 +129,7 @@ func (d *directory) has(ctx context.Context, c *change) bool {
 
 func (d *directory) note(c *change, folder string) {
 	if folder == "" {
-		d.record.add(c.Path, fetched{versionOf(c.Entry), c.ended})
+		d.record.add(c.Path, fetched{versionOf(c.Entry), c.job, c.ended})
 	} else {
 		d.aside = append(d.aside, path.Join(folder, c.Path))
 	}
@@ -131,11 +140,11 @@ func (d *directory) note(c *change, folder string) {
 func (d *directory) place(ctx context.Context, c *change, temporary string) error {
 	folder, local, err := d.choose(ctx, c)
 	name := path.Join(folder, c.Path)
-	if err == nil && !d.dirs[path.Dir(name)] {
-		err = d.root.MkdirAll(path.Dir(name), 0o755)
+	if err == nil && local != absent && local != c.given && local != versionOf(c.Entry) {
+		err = d.keepEarlierResult(ctx, c.Path)
 	}
 	if err == nil {
-		err = d.root.Rename(temporary, name)
+		err = d.move(ctx, temporary, folder, c.Path)
 	}
 	if err != nil {
 		_ = d.root.Remove(temporary)
@@ -147,8 +156,38 @@ func (d *directory) place(ctx context.Context, c *change, temporary string) erro
 	if d.written = append(d.written, name); local != absent {
 		d.replaced = append(d.replaced, name)
 	}
+	return nil
+}
+
+// keepEarlierResult moves a fetched file to the folder of the job that wrote it, because it may be the only copy.
+func (d *directory) keepEarlierResult(ctx context.Context, name string) error {
+	f := d.record.latest[name]
+	folder, _, err := d.chooseAside(ctx, f.job, name, f.version)
+	if err == nil {
+		err = d.move(ctx, name, folder, name)
+	}
+	if err == nil {
+		d.moved = append(d.moved, path.Join(folder, name))
+	}
+	return err
+}
+
+// ignoreAll is the .gitignore of a job's folder, whose files must be neither shipped nor committed.
+const ignoreAll = "*\n"
+
+// move renames a file to a path in a job's folder or, if folder is "", in the directory itself.
+func (d *directory) move(ctx context.Context, from, folder, name string) error {
+	to := path.Join(folder, name)
+	if !d.dirs[path.Dir(to)] {
+		if err := d.root.MkdirAll(path.Dir(to), 0o755); err != nil {
+			return err
+		}
+	}
+	if err := d.root.Rename(from, to); err != nil {
+		return err
+	}
 	if ignore := folder + "/.gitignore"; folder != "" && d.version(ctx, ignore) == absent {
-		return d.root.WriteFile(ignore, []byte("*\n"), 0o644) // so that the copies are neither shipped nor committed
+		return d.root.WriteFile(ignore, []byte(ignoreAll), 0o644)
 	}
 	return nil
 }

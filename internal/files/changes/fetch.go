@@ -211,6 +211,7 @@ func (f *fetcher) summarize(jobs []*entropy.Job) {
 	list("warning: job %s did not succeed, so its files may be incomplete", failed)
 	list("job %s had several attempts; each file is from the last one that wrote it", repeated)
 	list("replaced %s", f.dir.replaced)
+	list("moved earlier results to %s", f.dir.moved)
 	list("warning: files that you or another job changed were kept; this job's versions are %s", f.dir.aside)
 	list("warning: skipped what leads into .git or outside the directory: %s", f.refused)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // record remembers which version of each path was last fetched into a directory. It is an append-only file in the user's
-// cache, with lines of the form "VERSION MILLISECONDS PATH", which the Python client shares. Without it, a fetch takes
+// cache, with lines of the form "VERSION MILLISECONDS JOB PATH", which the Python client shares. Without it, a fetch takes
 // earlier results for the user's edits, and keeps them.
 type record struct {
 	file   string
@@ -22,7 +22,8 @@ type record struct {
 
 type fetched struct {
 	version string
-	ended   int64 // when the job that wrote it ended, in Unix milliseconds
+	job     string // the name of the job that wrote it
+	ended   int64  // when that job ended, in Unix milliseconds
 }
 
 // readRecord loads the record of a directory, whose path must be absolute and free of links.
@@ -33,9 +34,9 @@ func readRecord(dir string) *record {
 	}
 	text, _ := os.ReadFile(r.file) // save reports an unusable file
 	for line := range strings.SplitSeq(string(text), "\n") {
-		if fields := strings.SplitN(line, " ", 3); len(fields) == 3 {
+		if fields := strings.SplitN(line, " ", 4); len(fields) == 4 {
 			if ended, err := strconv.ParseInt(fields[1], 10, 64); err == nil {
-				r.latest[fields[2]] = fetched{fields[0], ended}
+				r.latest[fields[3]] = fetched{fields[0], fields[2], ended}
 			}
 		}
 	}
@@ -44,7 +45,7 @@ func readRecord(dir string) *record {
 
 func (r *record) add(name string, f fetched) {
 	if old := r.latest[name]; old.version != f.version || old.ended < f.ended {
-		r.latest[name], r.added = f, fmt.Appendf(r.added, "%s %d %s\n", f.version, f.ended, name)
+		r.latest[name], r.added = f, fmt.Appendf(r.added, "%s %d %s %s\n", f.version, f.ended, f.job, name)
 	}
 }
 
