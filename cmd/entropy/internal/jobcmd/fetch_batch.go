@@ -80,8 +80,8 @@ func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.
 }
 
 // fetchEntries writes entries to dir. It overwrites a local file only if the job's version was derived from the local
-// content, if the local content is among losers, the versions that lost a write conflict, or if it is the unedited result
-// of a job that had ended when j was submitted. Otherwise the job's version is saved under slurm-NUMBER.files.
+// content, or if the local content is among losers, the versions that lost a write conflict. The unedited result of a job
+// that had ended when j was submitted is moved aside. Otherwise the job's version is saved under slurm-NUMBER.files.
 func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir string, entries, losers []shipped.Entry) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -92,9 +92,9 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 	var aside, kept, replaced []string
 	taken := map[string]bool{}
 	rerun := func(e, local *shipped.Entry) bool {
-		earlier := record.earlierResult(local, slices.MinFunc([]time.Time{j.CreatedAt, e.At}, time.Time.Compare))
+		earlier := record.moveEarlierResult(ctx, local, slices.MinFunc([]time.Time{j.CreatedAt, e.At}, time.Time.Compare))
 		if earlier != "" {
-			replaced = append(replaced, e.Path+" (job "+earlier+")")
+			replaced = append(replaced, earlier)
 		}
 		return earlier != ""
 	}
@@ -127,7 +127,7 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 			ref, cli.Printable(human.Some(kept, 5)))
 	}
 	if len(replaced) > 0 {
-		a.Notef("replacing earlier results: %s; to get them again, use entropy slurm fetch -O DIR JOB", cli.Printable(human.Some(replaced, 5)))
+		a.Notef("moved earlier results to %s", cli.Printable(human.Some(replaced, 5)))
 	}
 	if len(aside) > 0 {
 		a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; see %s",

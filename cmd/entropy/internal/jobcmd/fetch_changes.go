@@ -155,13 +155,30 @@ func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) b
 	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
 }
 
-// earlierResult returns the job that wrote a local file, if that job had ended before the given time and the file is
-// unedited since it was fetched. Otherwise it returns "".
-func (r *fetchRecord) earlierResult(local *shipped.Entry, before time.Time) string {
-	if f := r.latest[local.Path]; f.Dir == r.id && f.Left == local.Version() && f.At.Before(before) {
-		return f.Job
+// moveEarlierResult moves a local file to the slurm-NUMBER.files of the job that wrote it, if that job had ended before
+// the given time and the file is unedited since it was fetched. It returns the new path, or "" if the file must stay.
+func (r *fetchRecord) moveEarlierResult(ctx context.Context, local *shipped.Entry, before time.Time) string {
+	f, moved := r.latest[local.Path], *local
+	if f.Job == "" || f.Dir != r.id || f.Left != local.Version() || !f.At.Before(before) {
+		return ""
 	}
-	return ""
+	moved.Writer, moved.At = f.Job, f.At
+	moved.Path = moved.AsidePath()
+	for name := moved.Path; name != "."; name = path.Dir(name) { // overwrite nothing, and follow no link
+		if e := localEntry(ctx, r.dir, name); e != nil && e.Kind != tree.Dir && (name != moved.Path || e.Version() != f.Left) {
+			return ""
+		}
+	}
+	root, err := os.OpenRoot(r.dir)
+	if err != nil {
+		return ""
+	}
+	defer root.Close()
+	if root.MkdirAll(path.Dir(moved.Path), 0o755) != nil || root.Rename(local.Path, moved.Path) != nil {
+		return ""
+	}
+	_ = r.add([]shipped.Entry{moved}) // so that it is not shipped; fetchEntries warns about an unusable record
+	return moved.Path
 }
 
 // FetchedFiles returns the paths of the files that earlier fetches left in dir, other than caches and Slurm's default output files.

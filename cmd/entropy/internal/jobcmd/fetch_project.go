@@ -22,7 +22,8 @@ Run it in the project's directory. It waits for files that are still in transit.
 The files of an array's members arrive where the program wrote them.
 
 Only files that you have not edited are replaced. Otherwise the job's version goes to
-job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. Nothing is deleted.
+job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. An earlier result that the job
+did not start from moves to its own job's directory of that kind. Nothing is deleted.
 Another user's job needs -O.` + cli.RefsHelp
 
 // BatchFetcher fetches the files of a batch job into dir or, if that is "", into the job's own directory.

@@ -21,8 +21,9 @@ import (
 const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their
 output, and print the paths. They go to the directory that the job was submitted from.
 
-A file is overwritten only if it was shipped with the job or fetched from an earlier one,
+A file is replaced only if it was shipped with the job or fetched from an earlier one,
 and you have not edited it since. Otherwise the job's version goes to slurm-NUMBER.files/.
+An earlier result that the job did not start from moves to its own job's slurm-NUMBER.files/.
 If jobs or nodes wrote a file differently, the last version wins, and the others go there too.` + cli.RefsHelp
 
 // slurmFetchCommand returns the command that downloads the files of batch jobs that ran in an uploaded directory.
