@@ -29,7 +29,7 @@ type fetchRecord struct {
 	id        string             // inode and creation time of the directory now at dir
 	followed  map[string]string  // maps a write's mark to the mark of the last fetched write that was based on it
 	entries   map[string]fetched // by mark
-	latest    map[string]fetched // by path
+	latest    map[string]fetched // by path: the newest write of the content that was fetched last
 	local     map[string]string  // cached results of the version method, by path
 }
 
@@ -66,7 +66,10 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 	for line := range bytes.Lines(text) {
 		var f fetched
 		if json.Unmarshal(line, &f) == nil {
-			r.entries[f.Mark], r.latest[f.Path] = f, f
+			r.entries[f.Mark] = f
+			if old := r.latest[f.Path]; old.Dir != f.Dir || old.Left != f.Left || old.At.Before(f.At) {
+				r.latest[f.Path] = f
+			}
 			for _, mark := range f.Follows {
 				r.followed[mark] = f.Mark
 			}
