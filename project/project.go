@@ -10,6 +10,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 )
 
@@ -31,7 +32,12 @@ type Options struct {
 // Upload stores a directory for [entropy.JobSpec.Project]. It honors .gitignore and .entropyignore,
 // and leaves out .git and installed Python environments. The notes tell users what else was left out.
 func Upload(ctx context.Context, service entropy.Service, dir string, o Options) (tree *entropy.Tree, notes []string, err error) {
-	return upload(ctx, service, dir, o, snapshot.Project)
+	return upload(ctx, service, dir, o, listProject)
+}
+
+func listProject(ctx context.Context, dir string, o snapshot.Options) (*snapshot.Snapshot, error) {
+	o.Fetched, o.Omit = changes.Fetched(dir)
+	return snapshot.Project(ctx, dir, o)
 }
 
 // UploadInput stores everything in a directory, for [entropy.JobSpec.InputTrees].

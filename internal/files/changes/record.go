@@ -3,8 +3,11 @@ package changes
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -41,6 +44,20 @@ func readRecord(dir string) *record {
 		}
 	}
 	return r
+}
+
+// Fetched returns the paths of the results that were fetched into dir, and the names of its job-NUMBER.files folders.
+func Fetched(dir string) (results []string, folders map[string]bool) {
+	dir, _ = filepath.Abs(dir) // listing the project reports an unusable directory
+	dir, _ = filepath.EvalSymlinks(dir)
+	folders = map[string]bool{}
+	ignores, _ := fs.Glob(os.DirFS(dir), "job-*.files/.gitignore") // the pattern is valid
+	for _, name := range ignores {
+		if text, _ := os.ReadFile(filepath.Join(dir, name)); string(text) == ignoreAll {
+			folders[filepath.Dir(name)] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(readRecord(dir).latest)), folders
 }
 
 func (r *record) add(name string, f fetched) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -188,7 +189,7 @@ func (r *fetchRecord) moveEarlierResult(ctx context.Context, local *shipped.Entr
 // It returns the extra copies separately, such as the versions that lost a write conflict, unless the user has changed them.
 func FetchedFiles(ctx context.Context, dir string) (results []string, copies map[string]bool) {
 	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
-	copies = map[string]bool{}
+	results, copies = changes.Fetched(dir)
 	for _, f := range record.entries {
 		output, _ := path.Match("slurm-*.out", f.Path) // the pattern is valid
 		switch {

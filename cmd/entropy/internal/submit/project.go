@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -50,6 +51,7 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 		return nil, nil
 	}
 	o := ProjectOptions(a, make(map[string]string))
+	o.Fetched, o.Omit = changes.Fetched(dir)
 	for _, choice := range links {
 		name := ""
 		if at := strings.LastIndexByte(choice, '='); at >= 0 {
