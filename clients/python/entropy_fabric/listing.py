@@ -77,6 +77,17 @@ def _note_ignored(project: str, names: str) -> None:
     log.warning("project %s: ignore rules leave out %s", project, names)
 
 
+def _holds_fetched_copies(local: str, name: str) -> bool:
+    """Reports whether an entry is a job-NUMBER.files directory that a fetch made."""
+    if not re.fullmatch(r"job-[^/]*\.files", name):
+        return False
+    try:
+        with open(os.path.join(local, ".gitignore"), "rb") as f:
+            return f.read() == b"*\n"
+    except OSError:
+        return False
+
+
 class Listing:
     """The entries of a project or input directory."""
 
@@ -163,7 +174,7 @@ class Listing:
                 "%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name
             )
             return True
-        return d.name == ".git"
+        return d.name == ".git" or _holds_fetched_copies(d.path, name)
 
     def _add_file(self, local: str, name: str) -> None:
         info = os.stat(local)

@@ -53,7 +53,7 @@ class TestProjects(unittest.TestCase):
         self.assertEqual([(self.project / name).read_text() for name in ("out/last", "out/b")], ["2\n", "mine"])
         self.assertEqual((self.project / f"job-{first.number}.files/out/a").read_text(), "1\n")
         self.assertFalse((self.project / f"job-{first.number}.files/state").exists())  # the second job started from it
-        sweep = client.map(["sh", "-c", "echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
+        sweep = client.map(["sh", "-c", "ls | grep job- || echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
 
     def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
