@@ -312,4 +312,6 @@ def fetch(client: "Client", whole: "Job", jobs: Sequence["Job"], directory: Path
             log.warning("moved earlier results to %s%s", ", ".join(map(repr, run.moved[:5])), " and more" if run.moved[5:] else "")
     if run.missing:
         raise EntropyError("the fetch is incomplete: " + "; ".join(run.missing[:5]), "all other files were written")
+    if not run.projects:
+        log.warning("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", whole.id)
     return [directory / path for path in run.written]

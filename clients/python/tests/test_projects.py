@@ -56,6 +56,13 @@ class TestProjects(unittest.TestCase):
         sweep = client.map(["sh", "-c", "ls | grep job- || echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
 
+    def test_fetch_reports_a_job_without_changes(self) -> None:
+        self.write({"code": "unchanged"})
+        job = client.submit(["true"], project=self.project).wait(PATIENCE)
+        with self.assertLogs("entropy_fabric", "WARNING") as logs:
+            self.assertEqual(job.fetch(self.project), [])
+        self.assertIn("no stored changes", logs.output[0])
+
     def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
         self.write(
             {
