@@ -299,6 +299,8 @@ def fetch(client: "Client", whole: "Job", jobs: Sequence["Job"], directory: Path
         raise InvalidRequest(f"job {whole.id} was not submitted with a project", "use download() for its artifacts", "invalid")
     if any(job.info.get("array") for job in jobs):
         raise InvalidRequest(f"{whole.id} is an array", "call fetch() on its JobArray", "invalid")
+    if info.get("cancel_requested"):
+        whole.wait()
     run = _Fetch(client, directory, _milliseconds(info["created_at"]))
     try:
         for job in jobs:

@@ -63,6 +63,13 @@ class TestProjects(unittest.TestCase):
             self.assertEqual(job.fetch(self.project), [])
         self.assertIn("no stored changes", logs.output[0])
 
+    def test_fetch_waits_for_a_canceled_job(self) -> None:
+        self.write({"code": "trap 'sleep 1; exit' TERM; touch model; echo saved; sleep 1000 & wait"})
+        job = client.submit(["sh", "code"], project=self.project)
+        next(iter(job.logs(follow=True)))
+        with self.assertLogs("entropy_fabric", "WARNING"):
+            self.assertEqual(job.cancel().fetch(self.project), [self.project / "model"])
+
     def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
         self.write(
             {

@@ -43,6 +43,10 @@ func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir str
 		return nil, entropy.Errorf(entropy.CodeInvalid, "job %s was not submitted with a project", shipped.Name(j)).
 			WithHint("download its artifacts with entropy artifacts get %s", j.ID)
 	}
+	j, err := awaitCancel(ctx, service, j, o.Notef)
+	if err != nil {
+		return nil, err
+	}
 	jobs, err := members(ctx, service, j)
 	if err != nil {
 		return nil, err

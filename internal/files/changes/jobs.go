@@ -32,6 +32,19 @@ func members(ctx context.Context, service entropy.Service, j *entropy.Job) ([]*e
 	return jobs, err
 }
 
+// awaitCancel waits for the end of a job that is being canceled, and returns its new record.
+func awaitCancel(ctx context.Context, service entropy.Service, j *entropy.Job, notef func(string, ...any)) (_ *entropy.Job, err error) {
+	for poll := 0; err == nil && j.CancelRequested && !j.State.Terminal(); poll++ {
+		if poll == 0 {
+			notef("waiting for job %s to stop", shipped.Name(j))
+		}
+		if err = retry.Sleep(ctx, 250*time.Millisecond); err == nil {
+			j, err = service.Job(ctx, j.ID)
+		}
+	}
+	return j, err
+}
+
 // WorkerOf returns the worker that ran one of an attempt's assignments.
 func WorkerOf(t *entropy.Attempt, id entropy.AssignmentID) entropy.WorkerID {
 	if len(t.Members) > 0 {
