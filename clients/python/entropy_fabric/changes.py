@@ -9,8 +9,9 @@ import posixpath
 import tarfile
 import time
 import uuid
+from collections.abc import Sequence
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Callable, Dict, List, NamedTuple, Sequence, Tuple, cast
+from typing import IO, TYPE_CHECKING, Any, Callable, NamedTuple, cast
 
 from .content import _cache_directory
 from .errors import Conflict, EntropyError, InvalidRequest, NotFound, Unavailable
@@ -43,7 +44,7 @@ class _Fetched(NamedTuple):
     job: str = ""
 
 
-def _name(job: "Job") -> str:
+def _name(job: Job) -> str:
     member = job.info["spec"].get("array") or {}
     return f"{member['number']}_{member.get('index', 0)}" if member.get("number") else str(job.number or job.id)
 
@@ -52,8 +53,8 @@ def _link_version(target: str) -> str:
     return "l" + hashlib.sha256(os.fsencode(target)).hexdigest()
 
 
-def _parse(manifest: bytes) -> List[_Entry]:
-    blobs: List[str] = []
+def _parse(manifest: bytes) -> list[_Entry]:
+    blobs: list[str] = []
     entries = []
     for line in manifest.decode(errors="surrogateescape").split("\n")[1:-1]:
         kind, rest = line[0], line[2:]
@@ -87,11 +88,11 @@ def _milliseconds(text: str) -> int:
     return round(at.timestamp() * 1000) if at else 0
 
 
-def await_files(client: "Client", job: "Job") -> None:
+def await_files(client: Client, job: Job) -> None:
     """Waits for a finished job's files in transit. Raises Conflict if no worker is sending them."""
     polls = 0
 
-    def sending(worker: Dict[str, Any]) -> bool:
+    def sending(worker: dict[str, Any]) -> bool:
         heard = _milliseconds(worker["last_heartbeat"]) > _milliseconds(job.info["finished_at"]) + 1000
         return worker["state"] == "alive" and not (polls > 30 and heard and not worker["spooled"])
 
@@ -110,16 +111,16 @@ def await_files(client: "Client", job: "Job") -> None:
 class _Fetch:
     """One fetch into a directory. It never writes through a link."""
 
-    def __init__(self, client: "Client", directory: Path, submitted: int) -> None:
+    def __init__(self, client: Client, directory: Path, submitted: int) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.client, self.root, self.submitted = client, directory.resolve(), submitted
-        self.written: List[str] = []
-        self.moved: List[str] = []
-        self.missing: List[str] = []
-        self.projects: Dict[str, Dict[str, str]] = {}
+        self.written: list[str] = []
+        self.moved: list[str] = []
+        self.missing: list[str] = []
+        self.projects: dict[str, dict[str, str]] = {}
         self.record = Path(_cache_directory()).with_name("changes") / hashlib.sha256(os.fsencode(self.root)).hexdigest()
-        self.fetched: Dict[str, _Fetched] = {}  # by path
-        self.added: List[str] = []
+        self.fetched: dict[str, _Fetched] = {}  # by path
+        self.added: list[str] = []
         for line in self.record.read_bytes().decode(errors="replace").split("\n") if os.access(self.record, os.R_OK) else ():
             fields = line.split(" ", 3)
             if len(fields) == 4 and fields[1].isdigit():
@@ -133,18 +134,19 @@ class _Fetch:
         except OSError as e:
             log.warning("cannot record the fetch, so later results may not replace these: %s", e)
 
-    def read(self, job: "Job", blob: str, use: Callable[[IO[bytes]], Any]) -> Any:
+    def read(self, job: Job, blob: str, use: Callable[[IO[bytes]], Any]) -> Any:
         def once() -> Any:
-            with self.client.transport.open("GET", route("/v1/jobs/{}/artifacts.tar", job.id), query={"changes": "true", "name": blob}) as answer:
+            path = route("/v1/jobs/{}/artifacts.tar", job.id)
+            with self.client.transport.open("GET", path, query={"changes": "true", "name": blob}) as answer:
                 try:
                     with tarfile.open(fileobj=cast(IO[bytes], answer), mode="r|") as archive:
                         return use(cast(IO[bytes], archive.extractfile(archive.next() or blob)))
                 except (tarfile.TarError, KeyError) as e:
-                    raise Unavailable(f"the download of the changes of job {job.id} was interrupted: {e}", "repeat it", "unavailable") from None
+                    raise Unavailable(f"the download from job {job.id} was interrupted: {e}", "fetch it again", "unavailable") from None
 
         return self.client.transport.repeat(once)
 
-    def manifest(self, job: "Job", tree: str) -> List[_Entry]:
+    def manifest(self, job: Job, tree: str) -> list[_Entry]:
         text = self.read(job, tree, lambda content: content.read())
         if hashlib.sha256(text).hexdigest() != tree:
             raise EntropyError(f"the list of the files of job {job.id} is corrupt", "restore it with entropy backup --repair")
@@ -165,10 +167,10 @@ class _Fetch:
                 digest.update(piece)
         return digest.hexdigest()
 
-    def started_from(self, job: "Job", name: str, version: str) -> bool:
+    def started_from(self, job: Job, name: str, version: str) -> bool:
         return version != _DIRECTORY and version == self.projects[job.info["spec"]["project"]["tree"]].get(name)
 
-    def choose(self, job: "Job", e: _Entry) -> Tuple[str, str]:
+    def choose(self, job: Job, e: _Entry) -> tuple[str, str]:
         """Returns the path at which an entry belongs, and the version that is there."""
         local, last = self.version(e.path), self.fetched.get(e.path, _Fetched())
         submitted = _milliseconds(job.info["created_at"]) if job.info["spec"].get("retry_of") else self.submitted
@@ -176,7 +178,7 @@ class _Fetch:
             return e.path, local
         return self.choose_aside(_name(job), e.path, e.version)
 
-    def choose_aside(self, job: str, name: str, version: str) -> Tuple[str, str]:
+    def choose_aside(self, job: str, name: str, version: str) -> tuple[str, str]:
         """Returns a path in one of a job's folders that is free or has the given version, and the version that is there."""
         for suffix in ["", *(f".{n}" for n in range(2, 101))]:
             path = f"job-{job}{suffix}.files/{name}"
@@ -198,7 +200,7 @@ class _Fetch:
         self.move(self.root / name, path, aside=True)
         self.moved.append(path)
 
-    def note(self, job: "Job", e: _Entry, path: str) -> None:
+    def note(self, job: Job, e: _Entry, path: str) -> None:
         ended, old = _milliseconds(job.info["finished_at"]), self.fetched.get(path, _Fetched())
         if path != e.path:
             log.warning("you or another job changed %r, so it was kept; this job's version is %r", e.path, path)
@@ -206,7 +208,7 @@ class _Fetch:
             self.fetched[path] = _Fetched(e.version, ended, _name(job))
             self.added.append(f"{e.version} {ended} {_name(job)} {path}\n")
 
-    def write(self, job: "Job", e: _Entry, content: "IO[bytes] | None") -> None:
+    def write(self, job: Job, e: _Entry, content: IO[bytes] | None) -> None:
         parent = posixpath.dirname(e.path)
         temporary = self.root / (parent if self.version(parent) == _DIRECTORY else "") / f".part-{uuid.uuid4().hex}"
         try:
@@ -226,8 +228,8 @@ class _Fetch:
             if local != _ABSENT:
                 log.info("replaced %r", path)
 
-    def unpack(self, job: "Job", blob: str, entries: List[_Entry]) -> None:
-        def write(content: "IO[bytes] | None") -> None:
+    def unpack(self, job: Job, blob: str, entries: list[_Entry]) -> None:
+        def write(content: IO[bytes] | None) -> None:
             for e in entries:
                 self.write(job, e, content)
 
@@ -236,11 +238,11 @@ class _Fetch:
         else:
             write(None)
 
-    def apply(self, job: "Job", entries: List[_Entry]) -> None:
+    def apply(self, job: Job, entries: list[_Entry]) -> None:
         project = job.info["spec"]["project"]["tree"]
         if project not in self.projects:
             self.projects[project] = {e.path: e.version for e in self.manifest(job, project)}
-        needed: Dict[str, List[_Entry]] = {}
+        needed: dict[str, list[_Entry]] = {}
         for e in entries:
             if not _allowed(e):
                 log.warning("skipped %r, which leads into .git or outside the directory", e.path)
@@ -255,7 +257,7 @@ class _Fetch:
         for blob, wanted in needed.items():
             self.unpack(job, blob, wanted)
 
-    def add(self, job: "Job") -> None:
+    def add(self, job: Job) -> None:
         """Fetches the changes of all of a job's attempts. A later attempt's file wins."""
         if not job.refresh().ended:
             raise Conflict(f"job {job.id} is {job.state}", "fetch it again when it has ended", "conflict")
@@ -267,7 +269,7 @@ class _Fetch:
             self.missing.append(str(problem))
         if job.state != "succeeded":
             log.warning("job %s did not succeed, so its files may be incomplete", job.id)
-        writer: Dict[str, int] = {}
+        writer: dict[str, int] = {}
         for attempt in reversed(job.info.get("attempts") or []):
             number, deliveries = attempt["number"], attempt.get("deliveries") or []
             if attempt.get("started_at") and not attempt.get("usage") and not deliveries:
@@ -279,7 +281,7 @@ class _Fetch:
                     self.apply(job, [e for e in self.manifest(job, d["changes"]["tree"]) if writer.setdefault(e.path, number) == number])
 
 
-def _copy(content: "IO[bytes] | None", e: _Entry, to: Path) -> None:
+def _copy(content: IO[bytes] | None, e: _Entry, to: Path) -> None:
     digest = hashlib.sha256()
     with open(to, "xb", opener=lambda name, flags: os.open(name, flags, e.mode & 0o777)) as f:
         if content is not None:
@@ -292,7 +294,7 @@ def _copy(content: "IO[bytes] | None", e: _Entry, to: Path) -> None:
         raise EntropyError(f"the stored content of {e.path!r} is corrupt", "restore it with entropy backup --repair")
 
 
-def fetch(client: "Client", whole: "Job", jobs: Sequence["Job"], directory: Path) -> List[Path]:
+def fetch(client: Client, whole: Job, jobs: Sequence[Job], directory: Path) -> list[Path]:
     """Fetches the jobs, which are either ``whole`` itself or its members."""
     info = whole.refresh().info
     if not info["spec"].get("project") or info["spec"].get("batch"):

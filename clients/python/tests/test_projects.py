@@ -39,7 +39,8 @@ class TestProjects(unittest.TestCase):
 
     def test_fetch_replaces_only_unedited_files(self) -> None:
         self.write({".gitignore": "out\n", "notes": "old", "state": "old"})
-        script = "mkdir out; echo $0 | tee notes state out/a out/b; ln -s a out/last; ln -s ../.git out/git; touch empty; head -c 3000000 /dev/zero >big"
+        script = "mkdir out; echo $0 | tee notes state out/a out/b; ln -s a out/last; ln -s ../.git out/git; "
+        script += "touch empty; head -c 3000000 /dev/zero >big"
         first = client.submit(["sh", "-c", script, "1"], project=self.project).wait(PATIENCE)
         self.write({"notes": "mine"})
         with self.assertLogs("entropy_fabric", "WARNING"):
