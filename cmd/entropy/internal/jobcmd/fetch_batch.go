@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -115,7 +116,7 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 			}
 		case e.Kind == tree.File:
 			moved := e
-			moved.Path = e.AsidePath()
+			moved.Path = freeAsidePath(ctx, dir, &e)
 			files, placed, aside = append(files, moved), append(placed, moved), append(aside, e.Path, moved.Path)
 		case e.Kind == tree.Link:
 			a.Notef("warning: %s was not replaced by the job's link to %s", cli.Printable(e.Path), cli.Printable(e.Target))
@@ -143,6 +144,18 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)
 	}
 	return restoreTimes(dir, slices.Concat(files, others, placed))
+}
+
+// freeAsidePath returns e's path in slurm-NUMBER.files or, if that has other content, in slurm-NUMBER.2.files and so on.
+func freeAsidePath(ctx context.Context, dir string, e *shipped.Entry) string {
+	name := e.AsidePath()
+	_, below, _ := strings.Cut(name, "/")
+	for n := 2; ; n++ {
+		if local := localEntry(ctx, dir, name); local == nil || local.Version() == e.Version() {
+			return name
+		}
+		name = shipped.AsideDir(fmt.Sprintf("%s.%d", e.Job(), n)) + "/" + below
+	}
 }
 
 // withoutGit drops the entries that are in .git, or that a link leads there.
