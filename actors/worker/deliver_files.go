@@ -123,6 +123,8 @@ func (s *session) deliverFilesOf(r *result) error {
 		c.Delivery.Problem = s.n.keepFiles(r, problem.Error())
 	case x.Unstored != "":
 		c.Delivery.Problem = s.n.keepFiles(r, x.Unstored)
+	case x.BootID != "" && x.BootID != s.n.conf.bootID: // they were neither flushed nor hashed before
+		c.Delivery.Problem = "the worker's machine restarted before it sent the files; if it lost power, the newest may be damaged"
 	}
 	return s.reportFiles(r, &c)
 }

@@ -72,6 +72,24 @@ func TestFilesFollowAcrossRestarts(t *testing.T) {
 	}
 }
 
+func TestFilesFromBeforeARebootAreNotVouchedFor(t *testing.T) {
+	testenv.Integration(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	f, dir := newFabric(t), t.TempDir()
+	f.must(os.WriteFile(dir+"/code", nil, 0o644))
+	f.fault = always("stage", refused)
+	n := f.startNode(Config{Exec: true})
+	a := f.runIn(t, "a", dir, "echo 1 >log; ", "exit 0")
+	f.must(n.stop())
+	f.do(func() { f.fault = nil })
+	n.given.bootID = "next"
+	f.startNode(n.given)
+	f.awaitFiles(t, a)
+	if paths, _, err := project.Fetch(t.Context(), f.sys, a.job, dir); len(paths) != 1 || err == nil || !strings.Contains(err.Error(), "may be damaged") {
+		t.Error(paths, err)
+	}
+}
+
 func TestSmallArtifactsArriveWithTheCancel(t *testing.T) {
 	testenv.Integration(t)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
