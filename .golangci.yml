@@ -203,7 +203,7 @@ linters:
         linters: [forbidigo, errcheck, depguard]
       - path: ^(cmd|examples)/
         linters: [forbidigo, errcheck] # what cannot be printed cannot be reported either
-      - path: ^actors/worker/(supervisor|internal/step|device)/ # a process of its own, with an environment and an output; what the worker's environment hides of its GPUs
+      - path: ^actors/worker/(supervisor|internal/step|internal/jobenv|device)/ # a process of its own, with an environment and an output; what the worker's environment hides of its GPUs
         linters: [forbidigo]
       - path: ^(internal/(testing|tools/testrun)|actors/worker/container/containertest|cluster/bus/bustest|persistence/ledger/clickhouse/chdbtest)/ # what runs the tests, and servers for them, as processes of their own
         linters: [forbidigo]

@@ -20,7 +20,7 @@ const lasting = "--run-as user-account --slots 3 --resource cpu=3 "
 func bedWithHomes(t *testing.T) *testbed.Bed {
 	t.Helper()
 	bed := testbed.New(t)
-	bed.Sh("chmod go+x %s", os.TempDir()) // the private directory of leftovers.Run
+	bed.Sh("chmod go+x %s", os.TempDir()) //nolint:usetesting // the private directory of leftovers.Run
 	return bed
 }
 

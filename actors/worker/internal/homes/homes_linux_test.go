@@ -100,8 +100,8 @@ func TestTrim(t *testing.T) {
 	release, err := holds.Hold(&as)
 	check(t, err)
 	first()
-	write := func(name string, days time.Duration) {
-		file, at := filepath.Join(as.Home, name), time.Now().Add(-days*24*time.Hour)
+	write := func(name string, days int) {
+		file, at := filepath.Join(as.Home, name), time.Now().AddDate(0, 0, -days)
 		check(t, as.Do(func() error {
 			return cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, make([]byte, 1<<20), 0o600), os.Chtimes(file, at, at))
 		}))

@@ -208,7 +208,7 @@ func prepareControl(ctx context.Context, conf *fabric.ControlConfig) {
 	system.PaceCollector(os.Getenv)
 	system.CloseOnExec()
 	system.ReserveThreads()
-	system.AddWSLDrivers() // for the jobs of entropy up
+	system.AddWSLDrivers(os.Getenv) // for the jobs of entropy up
 	avoidTakenBusPort(ctx, conf, defaultBusPort)
 }
 

@@ -278,7 +278,7 @@ func showCode(a *cli.App, c fabric.PairingCode) {
 // runWorker runs a worker until ctx ends.
 func runWorker(ctx context.Context, conf fabric.WorkerConfig, allowSleep bool) error {
 	system.PaceCollector(os.Getenv)
-	system.AddWSLDrivers()
+	system.AddWSLDrivers(os.Getenv)
 	worker, err := fabric.OpenWorker(ctx, conf)
 	if err != nil {
 		return err
