@@ -1,6 +1,7 @@
 package fabric_test
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -273,22 +274,28 @@ func TestMTLS(t *testing.T) {
 	if err != nil || len(page.Events) != 3 {
 		t.Errorf("%d keys are in the journal, want 3: %v", len(page.Events), err)
 	}
-	greeting := func(conf *tls.Config) (string, error) {
+	// It waits for the bus's greeting, because a client that begins with the handshake has only 50 ms to do so.
+	reply := func(conf *tls.Config) (string, error) {
 		conf.InsecureSkipVerify = true // only the client's certificate is under test
-		conn, err := tls.Dial("tcp", strings.TrimPrefix(c.BusURL(), "tls://"), conf)
+		plain, err := net.Dial("tcp", strings.TrimPrefix(c.BusURL(), "tls://"))
 		if err != nil {
+			t.Fatal(err)
+		}
+		defer plain.Close()
+		if _, err := bufio.NewReader(plain).ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+		conn := tls.Client(plain, conf)
+		if _, err := io.WriteString(conn, "CONNECT {}\r\n"); err != nil {
 			return "", err
 		}
-		defer conn.Close()
-		b := make([]byte, 4)
-		_, err = io.ReadFull(conn, b)
-		return string(b), err
+		return bufio.NewReader(conn).ReadString('\n')
 	}
-	if said, err := greeting(new(tls.Config)); err == nil {
-		t.Errorf("the bus says %q to who has no certificate", said)
+	if said, err := reply(new(tls.Config)); err == nil {
+		t.Errorf("the bus replies %q to a client without a certificate", said)
 	}
-	if said, err := greeting(&tls.Config{GetClientCertificate: certificate(t, c.URL(), token)}); err != nil || said != "INFO" {
-		t.Errorf("the bus says %q to who has one: %v", said, err)
+	if said, err := reply(&tls.Config{GetClientCertificate: certificate(t, c.URL(), token)}); err != nil || !strings.HasPrefix(said, "-ERR 'Auth") {
+		t.Errorf("the bus replies %q to a client with a certificate but no password: %v", said, err)
 	}
 	if _, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: t.TempDir(), MTLS: true, Insecure: true}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("over plain HTTP: %v", err)
