@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Sender stores a blob. Its argument total is the size of the changes so far, including this blob.
@@ -82,7 +81,7 @@ func (u *uploader) addFile(ctx context.Context, dir string, e tree.Entry) error 
 		}
 	}
 	f, err := collect.Open(collect.File{Root: dir, Name: e.Path})
-	if system.Shortage(err) {
+	if collect.Shortage(err) {
 		return err
 	} else if err != nil {
 		return errAltered

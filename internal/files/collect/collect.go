@@ -191,6 +191,9 @@ func (c *collector) cannotRead(name string, err error) {
 	c.leaveOut(name, reasonOf(err))
 }
 
+// Shortage reports whether a file is unreadable only because the host is out of a resource, such as file descriptors.
+func Shortage(err error) bool { return isShortage(err) }
+
 // StorageFault reports whether a file is unreadable because of its disk or mount, and not because of how the job left it.
 func StorageFault(err error) bool {
 	errno, ok := errors.AsType[syscall.Errno](err)
