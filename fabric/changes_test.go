@@ -33,7 +33,7 @@ func (m *model) deliverChanges(id entropy.JobID) {
 	file := func(name string) entropy.Input {
 		return entropy.Input{Path: name, SHA256: sumOf(text), Size: int64(len(text))}
 	}
-	m.must(manifest.AddInputs([]entropy.Input{file("result"), file(".git/hooks/pre-commit"), file(".GIT/config")}))
+	m.must(tree.AddInputsWithin(&manifest, []entropy.Input{file("result"), file(".git/hooks/pre-commit"), file(".GIT/config")}))
 	for _, blob := range []string{text, string(manifest.Encode())} {
 		u := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: sumOf(blob), Size: int64(len(blob)), Changes: 1}
 		_, err := m.worker.StageArtifact(ctx, u, strings.NewReader(blob))

@@ -27,7 +27,7 @@ func (m *model) put(ctx context.Context, content string) {
 // putManifest uploads the manifest of a tree with one file, but not the file.
 func (m *model) putManifest(ctx context.Context, content string) *entropy.Tree {
 	var manifest tree.Manifest
-	_ = manifest.AddInputs([]entropy.Input{{Path: "file", SHA256: sumOf(content), Size: int64(len(content))}})
+	manifest.AddInputs([]entropy.Input{{Path: "file", SHA256: sumOf(content), Size: int64(len(content))}})
 	m.put(ctx, string(manifest.Encode()))
 	return &entropy.Tree{SHA256: tree.Sum(manifest.Encode())}
 }

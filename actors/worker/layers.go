@@ -180,7 +180,7 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (work
 		}
 		inputs = slices.Concat(inputs, results.Inputs)
 	}
-	if err := m.AddInputs(inputs); err != nil {
+	if err := tree.AddInputsWithin(&m, inputs); err != nil {
 		return "", nil, err
 	}
 	key := m.Encode() // identifies the layer without downloading the trees' manifests
@@ -197,7 +197,7 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (work
 			if err != nil {
 				return nil, err
 			}
-			if err := m.AddTree(t.Path, dir); err != nil {
+			if err := tree.AddTreeWithin(&m, t.Path, dir); err != nil {
 				return nil, err
 			}
 		}

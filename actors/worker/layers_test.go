@@ -23,7 +23,7 @@ func (f *fabric) storeProject() *entropy.Tree {
 	for i := range mountFiles {
 		files = append(files, entropy.Input{Path: fmt.Sprint("d/", i), SHA256: digest([]byte("old")), Size: 3})
 	}
-	_ = m.AddInputs(files)
+	m.AddInputs(files)
 	f.putBlob([]byte("old"))
 	return &entropy.Tree{Path: "in", SHA256: f.putBlob(m.Encode()), Files: len(files), Size: 3 * mountFiles}
 }

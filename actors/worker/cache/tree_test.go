@@ -48,7 +48,7 @@ func (o *origin) unpackFiles(t *testing.T, c *Cache, names ...string) workspace.
 		o.blobs[tree.Sum([]byte(name))] = []byte(name)
 		inputs = append(inputs, entropy.Input{Path: name, SHA256: tree.Sum([]byte(name)), Size: int64(len(name))})
 	}
-	_ = m.AddInputs(inputs)
+	m.AddInputs(inputs)
 	layer, release, err := c.Tree(t.Context(), tree.Sum(m.Encode()), func() ([]byte, error) { return m.Encode(), nil }, o.open)
 	if err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func TestTreesThatShareContentKeepTheirOwnTimes(t *testing.T) {
 		content := make([]byte, size)
 		c, o := openWith(t, Config{Dir: t.TempDir(), Limit: 1 << 30, BootID: "a"}), &origin{blobs: map[string][]byte{tree.Sum(content): content}}
 		var m tree.Manifest
-		_ = m.AddInputs([]entropy.Input{{Path: "a", SHA256: tree.Sum(content), Size: int64(size)}})
+		m.AddInputs([]entropy.Input{{Path: "a", SHA256: tree.Sum(content), Size: int64(size)}})
 		times := []int64{1e18, 11e17, 11e17}
 		var names []string
 		for i, modified := range times {

@@ -237,11 +237,17 @@ func (m *Manifest) Inputs() (files []entropy.Input) {
 	return files
 }
 
-// AddTree adds the entries of another tree under the directory dir. It returns CodeInvalid if the result is too large.
-func (m *Manifest) AddTree(dir string, other *Manifest) error {
+// AddTreeWithin is like [Manifest.AddTree], but returns CodeInvalid if the result would be too large.
+func AddTreeWithin(m *Manifest, dir string, other *Manifest) error {
 	if err := checkRoom(dir, len(m.Entries)+len(other.Entries)+1, m.minSize()+other.minSize()+len(dir)*len(other.Entries)); err != nil {
 		return err
 	}
+	m.AddTree(dir, other)
+	return nil
+}
+
+// AddTree adds the entries of another tree under the directory dir.
+func (m *Manifest) AddTree(dir string, other *Manifest) {
 	first := len(m.Blobs)
 	m.Blobs = append(m.Blobs, other.Blobs...)
 	m.Entries = append(m.Entries, Entry{Kind: Dir, Path: dir})
@@ -251,7 +257,6 @@ func (m *Manifest) AddTree(dir string, other *Manifest) error {
 		}
 		m.Entries = append(m.Entries, e)
 	}
-	return nil
 }
 
 // minSize returns a lower bound on the length of the encoded manifest.
@@ -273,9 +278,18 @@ func checkRoom(name string, entries, size int) error {
 		name, entropy.MaxTreeEntries, MaxManifest>>20)
 }
 
-// AddInputs adds input files, each as a separate blob, together with their parent directories. It checks only the
-// size of the list: pass the encoded result through [Parse].
-func (m *Manifest) AddInputs(inputs []entropy.Input) error {
+// AddInputs adds input files, each as a separate blob, together with their parent directories. It does not check them:
+// pass the encoded result through [Parse].
+func (m *Manifest) AddInputs(inputs []entropy.Input) {
+	_ = m.addInputs(inputs, func(string, int, int) error { return nil }) // only the check can fail
+}
+
+// AddInputsWithin is like [Manifest.AddInputs], but stops with CodeInvalid once the manifest is too large.
+func AddInputsWithin(m *Manifest, inputs []entropy.Input) error {
+	return m.addInputs(inputs, checkRoom)
+}
+
+func (m *Manifest) addInputs(inputs []entropy.Input, check func(name string, entries, size int) error) error {
 	size := m.minSize()
 	dirs, blobs := map[string]bool{".": true, "/": true}, make(map[Blob]int)
 	var addDir func(dir string)
@@ -288,7 +302,7 @@ func (m *Manifest) AddInputs(inputs []entropy.Input) error {
 	}
 	for _, in := range inputs {
 		size += len(in.Path)
-		if err := checkRoom(in.Path, len(m.Entries), size); err != nil {
+		if err := check(in.Path, len(m.Entries), size); err != nil {
 			return err
 		}
 		if in.Dir {
