@@ -1,7 +1,7 @@
 // Package accounts allots the UIDs of users' lasting accounts, and records them in the journal.
 //
 // An account gets the first unrecorded UID at or after a hash of its owner. A journal that was restored from an older
-// backup therefore gives a user the same UID again, where a counter would give it to somebody else. To cover collisions
+// backup therefore gives a user the same UID again, where a counter would give it to another user. To cover collisions
 // too, workers report their accounts when they register.
 package accounts
 
