@@ -716,6 +716,9 @@ type StopDirective = jobs.StopDirective
 // See [jobs.Batch].
 type Batch = jobs.Batch
 
+// Here is [jobs.Here].
+type Here = jobs.Here
+
 // Directory identifies a directory, so that another host can tell it from one with the same path.
 //
 // See [jobs.Directory].

@@ -19,7 +19,7 @@ func (s *System) outdatedForBatch(id entropy.WorkerID) bool {
 // explainBatch adds to x any problem that a worker reported with a batch job's directory, and a warning if the
 // job's worker is outdated.
 func (s *System) explainBatch(j *entropy.Job, x *entropy.Explanation) {
-	if j.Spec.Batch == nil || len(j.Attempts) == 0 {
+	if j.Spec.Batch == nil && j.Spec.Here == nil || len(j.Attempts) == 0 {
 		return
 	}
 	if w := j.LastAttempt().WorkerID; s.outdatedForBatch(w) {

@@ -26,7 +26,7 @@ const (
 
 // ProbeDirectory implements entropy.BatchService.
 func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (entropy.DirectoryReport, error) {
-	report := entropy.DirectoryReport{Workers: []entropy.DirectoryAccess{}, NoRequeue: s.policy.Load().NoRequeue, Lasting: true}
+	report := entropy.DirectoryReport{Workers: []entropy.DirectoryAccess{}, NoRequeue: s.policy.Load().NoRequeue, Lasting: true, Here: true}
 	if len(p.Needs) > entropy.MaxAlternatives {
 		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), entropy.MaxAlternatives)
 	}

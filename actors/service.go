@@ -160,8 +160,12 @@ func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 		c.Batch = new(*s.Batch)
 		c.Batch.Variables, c.Batch.Exclude = maps.Clone(s.Batch.Variables), slices.Clone(s.Batch.Exclude)
 	}
+	if s.Here != nil {
+		c.Here = new(*s.Here)
+		c.Here.Exclude = slices.Clone(s.Here.Exclude)
+	}
 	if s.Setup != nil {
-		c.Setup = &entropy.Setup{Command: s.Setup.Command, Files: slices.Clone(s.Setup.Files)}
+		c.Setup = &entropy.Setup{Command: s.Setup.Command, Files: slices.Clone(s.Setup.Files), Path: s.Setup.Path}
 	}
 	if s.Nodes != nil {
 		n := *s.Nodes

@@ -233,7 +233,7 @@ func (n *Node) preflight(a *entropy.Assignment, fit bool) error {
 	if err := n.accounts.admit(a, n.conf.Name); err != nil {
 		return err
 	}
-	if err := n.placeBatch(a); err != nil {
+	if err := n.chooseDirectory(a); err != nil {
 		return err
 	}
 	if err := ex.check(a); err != nil {
@@ -413,7 +413,7 @@ func (n *Node) confine(item *supervisor.StartItem, a *entropy.Assignment) {
 		item.Broken = err.Error()
 	}
 	item.Same, item.Program = run, run.Program.Path
-	if item.Assignment.Spec.Batch != nil {
+	if a.Spec.Batch != nil || a.Spec.Here != nil {
 		item.Worker = n.conf.Name
 	}
 	if run.Dir != "" {

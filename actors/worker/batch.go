@@ -35,31 +35,38 @@ func (n *Node) supervisorHello() (hello supervisor.Hello) {
 	return n.exec.client.Hello()
 }
 
-// placeBatch makes a batch job run in the submitter's directory if that is accessible, and otherwise in the copy
-// shipped with the job. It returns an error if neither is available.
-func (n *Node) placeBatch(a *entropy.Assignment) error {
-	b := a.Spec.Batch
+// chooseDirectory makes a job from sbatch or --here run in the submitter's directory if that is accessible, and otherwise
+// in the copy shipped with the job. It returns an error if neither is available.
+func (n *Node) chooseDirectory(a *entropy.Assignment) error {
+	p, ship := dirid.Placement(&a.Spec), "sbatch --ship"
+	if a.Spec.Here != nil {
+		ship = "--here --project ."
+	}
 	switch {
-	case b == nil:
+	case p == nil:
 		return nil
+	case a.Spec.Here != nil && !n.supervisorHello().Here:
+		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run --here jobs until its supervisor has been replaced")
 	case !n.supportsBatch():
 		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run sbatch jobs until its supervisor has been replaced")
-	case b.Copy:
+	case p.Copy:
 		return nil
 	}
-	err := n.checkDirectory(&b.Dir, b.Variables[dirid.ParentsVariable], a)
+	err := n.checkDirectory(&p.Dir, p.Parents, a)
 	switch {
 	case err == nil:
-		a.Spec.Cwd, a.Spec.Project = b.Dir.Path, nil
+		if a.Spec.Cwd, a.Spec.Project = p.Dir.Path, nil; p.SetupForCopy {
+			a.Spec.Setup = nil
+		}
 	case a.Spec.Project != nil:
-	case errors.Is(err, errNoDirectory) && workspace.Enclosing(b.Dir.Path) == "" && dirid.Deleted(&b.Dir, b.Variables[dirid.ParentsVariable]):
+	case errors.Is(err, errNoDirectory) && workspace.Enclosing(p.Dir.Path) == "" && dirid.Deleted(&p.Dir, p.Parents):
 		return entropy.Errorf(entropy.CodeInvalid, "the job's directory %s was deleted or renamed after the job was submitted; "+
-			"restore it and retry the job, or submit it from another directory", b.Dir.Path)
-	case b.Dir.Inode != 0 && (errors.Is(err, errNoDirectory) || errors.Is(err, errOtherDirectory)):
+			"restore it and retry the job, or submit it from another directory", p.Dir.Path)
+	case p.Dir.Inode != 0 && (errors.Is(err, errNoDirectory) || errors.Is(err, errOtherDirectory)):
 		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; if it was deleted or replaced, submit the job again, "+
-			"and if the worker does not share it, use sbatch --ship", b.Dir.Path, err)
+			"and if the worker does not share it, use %s", p.Dir.Path, err, ship)
 	default:
-		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; sbatch --ship sends the directory with the job", b.Dir.Path, err)
+		return entropy.Errorf(entropy.CodeInvalid, "the job cannot run in %s: %v; %s sends the directory with the job", p.Dir.Path, err, ship)
 	}
 	return nil
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
-// checkUnlocked returns an error if another attempt of a batch job is still running in the job's directory. ACKing the
+// checkUnlocked returns an error if another attempt of a job is still running in the submitter's directory. ACKing the
 // new attempt would supersede the running one. As long as no ACK is sent, the running attempt's worker can still get
 // the job back. The time that the check takes is subtracted from a.AckTimeout.
 func (n *Node) checkUnlocked(ctx context.Context, a *entropy.Assignment) error {
-	if a.Spec.Batch == nil {
+	if a.Spec.Batch == nil && a.Spec.Here == nil {
 		return nil
 	}
 	lock := dirlock.For(a, n.conf.Name, n.accounts.equivalentTo(a))

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -57,6 +58,10 @@ func (n *Node) describe() entropy.Registration {
 	delete(labels, entropy.LabelBatch)
 	if n.supportsBatch() {
 		labels[entropy.LabelBatch] = "yes"
+	}
+	delete(labels, jobs.LabelHere)
+	if n.supervisorHello().Here {
+		labels[jobs.LabelHere] = "yes"
 	}
 	delete(labels, slurm.LabelLocks)
 	if n.supervisorHello().Locks {

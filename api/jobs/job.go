@@ -54,6 +54,7 @@ type JobSpec struct {
 	Checkpoint *CheckpointPolicy `json:"checkpoint,omitempty"` // nil disables checkpoints
 	Console    *Console          `json:"console,omitempty"`    // nil unless the job is interactive
 	Batch      *Batch            `json:"batch,omitempty"`      // nil unless submitted with sbatch
+	Here       *Here             `json:"here,omitempty"`       // nil unless submitted with --here
 
 	Actor bool `json:"actor,omitempty"` // the job gets a token and a mailbox, and its children end when it does
 

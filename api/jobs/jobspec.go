@@ -38,6 +38,7 @@ func (s *JobSpec) Validate() error {
 	s.validateCheckpoint(bad)
 	s.validateHealing(bad)
 	s.validateBatch(bad)
+	s.validateHere(bad)
 	if len(problems) == 0 {
 		return nil
 	}

@@ -65,7 +65,7 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 
 // required returns s.Require plus the worker labels implied by the features that the job uses.
 func (s *JobSpec) required() map[string]string {
-	if !s.Actor && s.Batch == nil && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() && !s.NeedsTrees() {
+	if !s.Actor && s.Batch == nil && s.Here == nil && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() && !s.NeedsTrees() {
 		return s.Require
 	}
 	own := make(map[string]string, 2)
@@ -77,6 +77,9 @@ func (s *JobSpec) required() map[string]string {
 	}
 	if s.Batch != nil {
 		own[LabelBatch] = "yes"
+	}
+	if s.Here != nil {
+		own[LabelHere] = "yes"
 	}
 	if s.NeedsTrees() {
 		own[LabelTrees] = "yes"

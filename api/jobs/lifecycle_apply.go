@@ -123,6 +123,8 @@ func (j *Job) apply(e *JobEvent) {
 		j.Checkpoints, j.Lineage = a.Inherited, a.Lineage
 		if b := j.Spec.Batch; b != nil {
 			j.Excluded = slices.Clone(b.Exclude)
+		} else if h := j.Spec.Here; h != nil {
+			j.Excluded = slices.Clone(h.Exclude)
 		}
 		if a.State == Pending {
 			j.EligibleAt = e.at()

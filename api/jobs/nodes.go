@@ -351,7 +351,7 @@ func (j *Job) AssignmentsOf(w core.WorkerID, claim uint64) (list []Assignment) {
 func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.AckTimeout()), Grant: j.Lease.Grant,
 		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
-	if j.Spec.Batch != nil {
+	if j.Spec.Batch != nil || j.Spec.Here != nil {
 		a.Number = j.Number
 		a.Restarts, _ = j.EndedRuns()
 		a.Spec.After = j.assignedDependencies()

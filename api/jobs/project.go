@@ -33,6 +33,9 @@ type Setup struct {
 	// Files lists paths in the project or the inputs, in addition to those mentioned in Command. The command sees only
 	// these files, and runs again when one of them changes.
 	Files []string `json:"files,omitempty"`
+	// Path is the absolute path of the submitter's own environment, or "". A job that runs in a copy of the submitter's
+	// directory finds the built environment there too.
+	Path string `json:"path,omitempty"`
 }
 
 // Limits of trees and setups.
@@ -154,6 +157,8 @@ func (s *JobSpec) validateSetup(bad plain.Report) {
 		bad("setup needs a command, or a file such as requirements.txt")
 	case len(u.Command) > MaxSetupSize || strings.IndexByte(u.Command, 0) >= 0 || !utf8.ValidString(u.Command):
 		bad("the setup command must be UTF-8 text of at most %d bytes; put a longer one into a script", MaxSetupSize)
+	case u.Path != "" && (u.Path[0] != '/' || !batchText(u.Path)):
+		bad("setup.path %q must be an absolute path in UTF-8", plain.Cut(u.Path))
 	case len(u.Files) > MaxSetupFiles:
 		bad("setup lists %d files, at most %d are allowed; list their directory", len(u.Files), MaxSetupFiles)
 	case s.Image != "" || s.Handler != "":

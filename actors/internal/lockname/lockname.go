@@ -1,4 +1,4 @@
-// Package lockname names the locks that batch jobs hold in shared directories, and finds those that a job must wait for.
+// Package lockname names the locks that jobs hold in shared directories, and finds those that a job must wait for.
 package lockname
 
 import (
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -25,7 +26,7 @@ func Of(id entropy.JobID, s *entropy.JobSpec) string {
 // assignment's own job, and the jobs that it retries or depends on. The search stops at an attempt whose processes are
 // known to have ended, because that attempt waited for all earlier ones.
 func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error)) (names []string) {
-	b := a.Spec.Batch
+	b := dirid.Placement(&a.Spec)
 	if b == nil || b.Copy || a.Rank > 0 || a.Restarts == 0 && a.Spec.RetryOf == "" && len(a.Spec.After) == 0 {
 		return nil
 	}
@@ -61,5 +62,6 @@ func Lost(a *entropy.Assignment, find func(entropy.JobID) (*entropy.Job, error))
 
 // outlivesLease reports whether a job can run in a directory after its lease has ended.
 func outlivesLease(s *entropy.JobSpec, dir string) bool {
-	return s.Batch != nil && !s.Batch.Copy && s.Batch.Dir.Path == dir && s.Disconnect.Worker != entropy.DisconnectStop
+	p := dirid.Placement(s)
+	return p != nil && !p.Copy && p.Dir.Path == dir && s.Disconnect.Worker != entropy.DisconnectStop
 }

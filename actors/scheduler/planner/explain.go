@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/jobs"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -146,6 +147,7 @@ var lackingFeatures = map[string]string{
 	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
 	entropy.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
 	entropy.LabelBatch:   "no worker's release supports sbatch jobs; upgrade a worker, and let its running jobs finish",
+	jobs.LabelHere:       "no worker's release supports --here; upgrade a worker, and let its running jobs finish",
 	entropy.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
 }
 
@@ -221,6 +223,10 @@ func (x *explainer) excluded(all []*node) {
 	if x.g.spec.Needs()[0].Require[entropy.LabelBatch] != "" {
 		x.add(ExcludedByAll, "entropy workers",
 			"every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
+		return
+	}
+	if x.g.spec.Needs()[0].Require[jobs.LabelHere] != "" {
+		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
 	}
 	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()),

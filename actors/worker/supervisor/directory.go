@@ -15,7 +15,8 @@ import (
 
 // inPlace reports whether the job runs in the submitter's directory. The agent sets Cwd if this worker shares it.
 func (it *StartItem) inPlace() bool {
-	return it.Assignment.Spec.Batch != nil && it.Assignment.Spec.Cwd != ""
+	spec := &it.Assignment.Spec
+	return (spec.Batch != nil || spec.Here != nil) && spec.Cwd != ""
 }
 
 // inCopy reports whether the job runs in a private copy of the submitter's directory.

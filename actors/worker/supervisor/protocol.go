@@ -79,6 +79,7 @@ type Hello struct {
 	Copies bool `json:"copies,omitempty"` // it restores and saves a batch job's copy of the submitter's directory
 	Locks  bool `json:"locks,omitempty"`  // it locks the shared directories of batch jobs
 	Homes  bool `json:"homes,omitempty"`  // it creates and locks the homes of lasting accounts
+	Here   bool `json:"here,omitempty"`   // it runs the jobs of --here
 
 	// Terms describes the running jobs, for an agent that adopts them. Terms and Ceiling are pointers so that Hello
 	// stays comparable.

@@ -231,7 +231,7 @@ var threadVariables = []string{"OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_N
 // projectDefaults appends the variables that a job with a project or a setup gets unless it sets them.
 func (r *run) projectDefaults(env []string) []string {
 	a := &r.item.Assignment
-	if a.Spec.Project == nil && a.Spec.Setup == nil {
+	if a.Spec.Project == nil && a.Spec.Setup == nil && a.Spec.Here == nil {
 		return env
 	}
 	given := r.withEnvironment().Env
