@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric/internal/oldpair"
 	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 	"github.com/entropy-fabric/entropy/fabric/internal/retention"
+	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/internal/failover/replica"
 	"github.com/entropy-fabric/entropy/persistence/backup"
@@ -60,7 +61,7 @@ const BackupFile = "backup.json"
 
 // notBackedUp lists the files that backups skip, because they are recreated at startup or are specific to this machine.
 var notBackedUp = []string{
-	busDir, BackupFile, retention.DiskFile, retention.JumpFile, SupersededFile, URLFile,
+	busDir, BackupFile, retention.DiskFile, retention.JumpFile, SupersededFile, URLFile, connect.AutostartDir,
 	followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus,
 	plane.ProbeFile, replica.KeptFolder, LedgerFile + ledgerdb.BadMark,
 	"lock", "lost+found", "worker/" + workerState,

@@ -121,7 +121,16 @@ func (c *RetryChanges) Apply(s *JobSpec) {
 		maps.DeleteFunc(s.Resources, func(_ string, n Amount) bool { return n == 0 })
 	}
 	s.GPU, s.GPUMemory, s.RunTimeout = cmp.Or(c.GPU, s.GPU), cmp.Or(c.GPUMemory, s.GPUMemory), cmp.Or(c.RunTimeout, s.RunTimeout)
-	s.Project, s.Setup = cmp.Or(c.Project, s.Project), cmp.Or(c.Setup, s.Setup)
+	setup := cmp.Or(c.Setup, s.Setup)
+	if s.Setup != nil && s.Setup.Path != "" {
+		setup = new(*setup)
+		setup.Path = cmp.Or(setup.Path, s.Setup.Path)
+	}
+	s.Project, s.Setup = cmp.Or(c.Project, s.Project), setup
+	if s.Here != nil { // a worker that shares the directory must not ignore the changes
+		s.Here = new(*s.Here)
+		s.Here.Copy, s.Here.SetupForCopy = s.Here.Copy || c.Project != nil, s.Here.SetupForCopy && c.Setup == nil
+	}
 }
 
 // SubmittedDependencies returns a job's dependencies as they were submitted. The control plane rewrites a dependency on

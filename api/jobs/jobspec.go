@@ -204,7 +204,7 @@ func validateLabels(bad plain.Report, what string, m map[string]string) {
 
 func (s *JobSpec) validateFiles(bad plain.Report) {
 	if s.Cwd != "" && (!path.IsAbs(s.Cwd) || strings.IndexByte(s.Cwd, 0) >= 0 || !utf8.ValidString(s.Cwd)) {
-		bad("cwd %q must be an absolute path on the worker", s.Cwd)
+		bad("cwd %q must be an absolute path on the worker; for the current directory, use --here", s.Cwd)
 	}
 	if len(s.Inputs) > MaxInputs {
 		bad("the job has %d inputs, at most %d are allowed; pack them into an archive", len(s.Inputs), MaxInputs)

@@ -17,8 +17,8 @@ const rootIntro = tagline + `.
 Entropy is a job scheduler for machines that lose power, sleep or drop off the
 network. To try it:
 
-  entropy up                  # start a control plane and a worker on this machine
-  entropy run -- echo hello   # in another terminal: run a job and print its output`
+  entropy run --here -- python3 train.py   # run your program as a job, in this directory
+  entropy up                               # or start a control plane and a worker yourself`
 
 // rootTopics is the last part of the top-level help. Each paragraph consists of a title and indented text.
 const rootTopics = `Naming a job:

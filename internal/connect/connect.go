@@ -25,6 +25,7 @@ import (
 const (
 	URLFile        = "control.url" // holds the URL at which the control plane listens
 	AdminTokenFile = "admin.token"
+	AutostartDir   = "autostart" // holds the address and log of a cluster that --here has started
 )
 
 // DefaultListen is the control plane's default listen address.

@@ -50,12 +50,13 @@ type Hasher struct {
 func (h *Hasher) Work(sub *entropy.Submission) (string, error) {
 	s := &sub.Spec
 	label, env := s.Labels[childkey.Label], maps.Clone(s.Env)
-	if delete(env, "TRACEPARENT"); label != "" && s.Batch != nil || len(env) == 0 {
+	exported := s.Batch != nil || s.Here != nil // the label then stands for the environment
+	if delete(env, "TRACEPARENT"); label != "" && exported || len(env) == 0 {
 		env = nil
 	}
 	var files fileSum
 	for _, in := range s.Inputs {
-		if !in.Dir && (label == "" || s.Batch != nil || !strings.HasPrefix(in.Path, "entropy-")) {
+		if !in.Dir && (label == "" || exported || !strings.HasPrefix(in.Path, "entropy-")) {
 			files.add(in.Path, in.SHA256, in.Size)
 		}
 	}

@@ -15,6 +15,8 @@ type omissions struct {
 	home       string           // the user's home directory, with symlinks resolved; "" if it is unknown
 	hidden     []string         // its entries that start with a dot
 	gitIgnored map[string]rules // the paths that only Git's rules exclude, and the rules in effect there
+	known      map[string]bool  // for Options.ShipKnown: those files and their directories; nil until it is needed
+	overruled  map[string]bool  // the known paths that Git's rules exclude
 }
 
 func newOmissions() omissions {
@@ -30,7 +32,16 @@ func (w *walker) noteOmissions() {
 	if len(w.hidden) > 0 {
 		w.Notes = append(w.Notes, "the hidden entries of your home directory are not shipped: "+human.Some(w.hidden, 3)+includeHint)
 	}
-	if len(w.gitIgnored) == 0 {
+	var shipped []string
+	for i := 0; len(w.overruled) > 0 && i < len(w.manifest.Entries); i++ {
+		if e := &w.manifest.Entries[i]; w.overruled[e.Path] && e.Size > 0 {
+			shipped = append(shipped, e.Path)
+		}
+	}
+	if len(shipped) > 0 {
+		w.Notes = append(w.Notes, "ignored files are shipped because Git tracks them or a job wrote them: "+human.Some(shipped, 3)+"; .entropyignore excludes them")
+	}
+	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return
 	}
 	if names := w.ignoredAmong(w.trackedFiles()); len(names) > 0 {
@@ -39,6 +50,22 @@ func (w *walker) noteOmissions() {
 	if names := w.ignoredAmong(w.options.Fetched); len(names) > 0 {
 		w.Notes = append(w.Notes, "warning: results of earlier jobs are ignored, so the job starts without them: "+human.Some(names, 3)+includeHint)
 	}
+}
+
+// overrule reports whether a path that Git's rules exclude is shipped anyway, and records it.
+func (w *walker) overrule(name string) bool {
+	if w.options.ShipKnown && w.known == nil {
+		w.known, w.overruled = map[string]bool{}, map[string]bool{}
+		for _, file := range append(w.trackedFiles(), w.options.Fetched...) {
+			for ; !w.known[file]; file = path.Dir(file) {
+				w.known[file] = true
+			}
+		}
+	}
+	if w.known[name] {
+		w.overruled[name] = true
+	}
+	return w.known[name]
 }
 
 const includeHint = "; to ship one, add !PATH to .entropyignore"

@@ -42,6 +42,8 @@ type Options struct {
 	Omit map[string]bool
 	// Fetched lists the files that came from earlier jobs, for a warning if they are ignored.
 	Fetched []string
+	// ShipKnown includes the files that Git tracks or that were fetched, even if Git's rules ignore them.
+	ShipKnown bool
 
 	limit int // overrides the maximum number of entries, for tests
 }

@@ -107,16 +107,21 @@ func isDir(local string) bool {
 // environments, .git and the hidden entries of the home directory are excluded unless an .entropyignore re-includes them.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	hidden := at.local == w.home && strings.HasPrefix(path.Base(name), ".") // such as .ssh, which a line like !*/ must not ship
-	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own && (r.dotted || !hidden) || !r.negated) {
-		if !r.negated {
-			if w.Ignored++; len(w.FirstIgnored) < 3 {
-				w.FirstIgnored = append(w.FirstIgnored, name)
-			}
-			if !r.own {
-				w.gitIgnored[name] = at.rules
-			}
+	r := at.rules.match(w.prefix+name, dir)
+	byOwn := r != nil && !r.negated && r.own
+	byGit := !byOwn && (r != nil && !r.negated || w.overruled[path.Dir(name)])
+	switch {
+	case byGit && w.overrule(name):
+	case byGit || byOwn:
+		if w.Ignored++; len(w.FirstIgnored) < 3 {
+			w.FirstIgnored = append(w.FirstIgnored, name)
 		}
-		return !r.negated
+		if byGit {
+			w.gitIgnored[name] = at.rules
+		}
+		return true
+	case r != nil && r.own && (r.dotted || !hidden):
+		return false
 	}
 	if path.Base(name) == ".git" || strings.HasPrefix(path.Base(name), slurm.LockPrefix) {
 		return true

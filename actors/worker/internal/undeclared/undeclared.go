@@ -138,5 +138,5 @@ func Note(d workspace.Dir, spec *entropy.JobSpec, kept []entropy.Artifact) strin
 		return ""
 	}
 	slices.Sort(names)
-	return changes.LeftBehind + human.Some(names, 5) + "; to keep files, use --artifact or --project"
+	return changes.LeftBehind + human.Some(names, 5) + "; to keep files, use --here or --artifact"
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -123,7 +124,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Mailbox", mailboxOf(j))
 	add("Warning", strings.Join(j.ActorNotes(), "; "))
 	add("Retried by", retriesOf(j))
-	add("Directory", batchDirectoryOf(j))
+	add("Directory", directoryOf(j))
 	ContentFacts(&j.Spec, add)
 	add("Depends on", afterOf(j))
 	add("Nodes", hostsOf(j.Spec.Nodes))
@@ -364,16 +365,19 @@ func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
 	}
 }
 
-// batchDirectoryOf describes where a job of sbatch runs. It returns "" for other jobs.
-func batchDirectoryOf(j *entropy.Job) string {
-	b := j.Spec.Batch
+// directoryOf describes where a job of sbatch or --here runs. It returns "" for other jobs.
+func directoryOf(j *entropy.Job) string {
+	b, fetch := dirid.Placement(&j.Spec), "entropy fetch "+cli.JobRef(j)
+	if j.Spec.Batch != nil {
+		fetch = "entropy slurm fetch " + cli.JobRef(j)
+	}
 	switch {
 	case b == nil:
 		return ""
 	case j.Spec.Project == nil:
 		return b.Dir.Path
 	case !b.Copy:
-		return b.Dir.Path + " or a copy; to bring back the files of a copy, run entropy slurm fetch " + cli.JobRef(j)
+		return b.Dir.Path + " or a copy; to bring back the files of a copy, run " + fetch
 	}
-	return "a copy of " + b.Dir.Path + "; to bring its files back, run entropy slurm fetch " + cli.JobRef(j)
+	return "a copy of " + b.Dir.Path + "; to bring its files back, run " + fetch
 }

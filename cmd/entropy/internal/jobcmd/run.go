@@ -18,6 +18,10 @@ import (
 const runLong = `Run a command on a worker as if it were local: standard input, standard output, standard
 error and the exit code are passed through.
 
+With --here, the command runs in the current directory with your environment. If no worker
+shares the directory, it runs in a copy, and run fetches the files that it writes. If your
+account has never had a cluster, --here starts a private one. See docs/jobs/results.md.
+
 run takes the flags of entropy submit. If the job has to wait, run prints the reason once.
 Ctrl-C sends SIGINT to the job. A second Ctrl-C cancels the job and waits for its processes
 to exit, and a third exits without waiting. If the control plane or the worker's agent
@@ -35,9 +39,10 @@ The command is retried only with --max-attempts, and later attempts get no stand
 Exit codes: the command's own; 128 plus the signal number if a signal ended it;
 125 if Entropy could not run it or does not know how it ended.`
 
-const runExample = `  entropy run -- nvidia-smi
+const runExample = `  entropy run --here -- python3 train.py
+  entropy run -- nvidia-smi
   entropy run --gpus 1 --pty -- bash
-  entropy run --gpus 1 -- python3 train.py --epochs 1
+  entropy run --here --gpus 1 -- python3 train.py --epochs 1
   zcat data.gz | entropy run -- sort | gzip > sorted.gz`
 
 // exitFabric is the exit code of "entropy run" when the failure is in Entropy rather than in the job's command. Docker
@@ -166,8 +171,7 @@ func (r *runner) run(ctx context.Context, signals <-chan os.Signal) error {
 				return e.err
 			}
 			r.stream.cooked()
-			noteChanges(r.a, e.job)
-			return r.verdict(e.job)
+			return r.finish(ctx, e.job, signals)
 		case <-waits.C:
 			go r.explainWait(ctx)
 		case s := <-signals:

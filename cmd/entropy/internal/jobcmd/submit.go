@@ -17,7 +17,11 @@ submit prints only the ID of the job or array on standard output. It generates t
 before sending the request, so a request that is repeated after a network error never
 creates a second job. --wait waits for the job to finish.
 
-The job starts in a new directory that contains only its inputs. If the command is a
+With --here, the job runs in the current directory with your environment. If no worker
+shares the directory, it runs in a copy, and --wait or entropy fetch brings back the files
+that it writes. See docs/jobs/results.md.
+
+Otherwise the job starts in a new directory that contains only its inputs. If the command is a
 local file, such as ./train, it is uploaded too. With --project, the job starts in a copy of
 that directory; see docs/jobs/projects.md.
 
@@ -30,6 +34,7 @@ options that it ignores.
 See docs/jobs/job-files.md.`
 
 const submitExample = `  entropy submit -- echo hello
+  entropy submit --here --gpus 1 -- python3 train.py
   entropy submit --wait --artifact 'out/*.csv' --input crunch.py --input data.json -- python3 crunch.py
   entropy submit --project . --setup requirements.txt -- python train.py
   entropy submit --name nightly --max-attempts 5 --run-timeout 2h -- sh -c 'make && ./bench'
@@ -87,11 +92,14 @@ func submitJob(ctx context.Context, a *cli.App, f *submit.Flags, wait waitFlags,
 	err = a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 	if err != nil || !wait.on {
 		announce(ctx, a, service, result.ID)
+		if shippedHere(&sub.Spec) || sub.Spec.Project != nil && cli.IsTerminal(a.Stderr) {
+			a.Notef("when the job has ended, get its files with: entropy fetch %s", cli.RefOf(ctx, service, result.ID))
+		}
 		return err
 	}
 	ref := cli.RefOf(ctx, service, result.ID)
 	a.Notef("waiting for job %s; follow its output with: entropy logs -f %s", ref, ref)
-	return WaitFor(ctx, a, service, []entropy.JobID{result.ID}, WaitOptions{timeout: wait.timeout, Quiet: true})
+	return WaitFor(ctx, a, service, []entropy.JobID{result.ID}, WaitOptions{timeout: wait.timeout, fetch: shippedHere(&sub.Spec), Quiet: true})
 }
 
 // submitFile submits the jobs of a job file atomically and prints their IDs in file order.

@@ -50,6 +50,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 // WaitOptions configures [WaitFor].
 type WaitOptions struct {
 	timeout  time.Duration // 0 means no limit
+	fetch    bool          // bring the files of the only job into the current directory
 	Quiet    bool          // print nothing to stdout
 	Original bool          // ignore the retries of arrays
 
@@ -69,7 +70,8 @@ const (
 
 // WaitFor waits until every job has ended. Its error carries the exit code.
 func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) (err error) {
-	w := &waiter{a: a, service: service, quiet: o.Quiet, original: o.Original, patience: a.NewPatience(cli.SendPatience)}
+	unlimited := ctx
+	w := &waiter{a: a, service: service, quiet: o.Quiet, fetch: o.fetch, original: o.Original, patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
@@ -95,6 +97,16 @@ func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.
 			return err
 		}
 	}
+	if o.fetch {
+		bar.clear()
+		j, err := cli.Patiently(unlimited, a, func() (*entropy.Job, error) { return service.Job(unlimited, ids[0]) })
+		if err == nil {
+			err = fetchHere(unlimited, a, service, j)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	if len(w.bad) > 0 {
 		return cli.Outcome{Code: cli.ExitJobFailed, Message: w.verdict(len(ids))}
 	}
@@ -105,6 +117,7 @@ type waiter struct {
 	a           *cli.App
 	service     cli.Client
 	quiet       bool
+	fetch       bool
 	original    bool
 	deadline    time.Time // zero means no deadline
 	patience    *cli.Patience
@@ -215,8 +228,9 @@ func (w *waiter) end(j *entropy.Job) error {
 			ref := cli.JobRef(j)
 			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, human.Count(n, "artifact"), ref, ref)
 		}
-		w.bar.clear()
-		noteChanges(w.a, j)
+		if w.bar.clear(); !w.fetch {
+			noteChanges(w.a, j)
+		}
 		return nil
 	}
 	w.bar.clear()

@@ -82,7 +82,7 @@ func FetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 // command may itself run in a job, each of whose attempts has a different workspace directory. If j was submitted from
 // one of those workspaces, fetchDir returns the corresponding path in the current one.
 func fetchDir(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) (string, error) {
-	outer, err := outerJob(ctx, a)
+	outer, err := submit.OuterJob(ctx, a)
 	if err != nil {
 		return "", err
 	}

@@ -134,7 +134,7 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 		return err
 	}
 	chosen := f.Spec.Cwd
-	f.Spec.Cwd = ""
+	f.Spec.Cwd, f.Here = "", false // b.place chooses the directory
 	if b.sub, b.files, err = submit.Prepare(ctx, b.a, f, append([]string{"./" + submit.ScriptName}, args...)); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
 		b.sub.Array.Replace = "\x01" // a placeholder that matches nothing, because Slurm does not substitute in arguments
 	}
-	if b.outer, err = outerJob(ctx, b.a); err != nil {
+	if b.outer, err = submit.OuterJob(ctx, b.a); err != nil {
 		return err
 	}
 	spec.AnyOf, spec.Batch = b.script.Translation.AnyOf, &entropy.Batch{User: b.loginName(), Comment: b.script.Options["comment"], Variables: b.variables()}
@@ -175,23 +175,6 @@ func (b *batchJob) checkAccount(ctx context.Context) error {
 		spec.Tenant, b.script.Options["account"] = own, own
 	}
 	return err
-}
-
-// outerJob returns the job in which the command runs, or nil if there is none that the caller can see.
-func outerJob(ctx context.Context, a *cli.App) (*entropy.Job, error) {
-	id := entropy.JobID(a.Env("ENTROPY_JOB_ID"))
-	if id == "" {
-		return nil, nil
-	}
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	j, err := cli.Patiently(ctx, a, func() (*entropy.Job, error) { return service.Job(ctx, id) })
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		return nil, nil
-	}
-	return j, err
 }
 
 // loginName returns the user name that Slurm's commands show for the new job. If an actor submits the job, that is the

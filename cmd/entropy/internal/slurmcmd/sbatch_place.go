@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
@@ -25,12 +25,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
-
-// maxAutoShip is the size in bytes of the largest working directory that sbatch ships (uploads) without an explicit
-// --ship. It guards against uploading a whole home directory by accident.
-const maxAutoShip = 2 << 30
-
-var errTooLarge = errors.New("it is large")
 
 // place decides whether the job runs in the submitter's directory or in a copy. The chosen parameter is the directory
 // from an #ENTROPY --cwd line, or "".
@@ -43,36 +37,21 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 	if err != nil {
 		return err
 	}
-	report, err := b.probe(ctx)
-	if err != nil {
+	p := &submit.Placement{Here: dirid.Placement(spec), App: b.a, Local: b.dir, Nodes: b.script.Translation.Shape.Nodes, ShipFlag: "--ship",
+		Why: chain.why, Undecided: chain.undecided, InPlace: chain.inPlace, Inform: b.inform}
+	p.Ship = func(why string) error { return b.ship(ctx, p, why) }
+	report, err := p.Probe(ctx, spec)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return cli.Usagef("the control plane is of an earlier release, which cannot run batch scripts in your directory; upgrade it, or use entropy submit")
+	} else if err != nil {
 		return err
 	}
 	b.applyPolicy(report)
 	b.warnOfOutdated(report.Outdated)
-	var others []entropy.DirectoryAccess
-	for _, w := range report.Workers {
-		if w.Problem != "" {
-			others = append(others, w)
-		}
-	}
-	seeing, nodes := len(report.Workers)-len(others), b.script.Translation.Shape.Nodes
-	switch {
-	case spec.Batch.Copy:
-		err = b.ship(ctx, chain.why)
-	case spec.Batch.Dir.Inode == 0:
-		b.inform("the job runs in %s on its worker", cli.Printable(spec.Batch.Dir.Path))
-	case chain.undecided != nil:
-		err = b.ship(ctx, "job "+cli.JobRef(chain.undecided)+" may run in one; if it runs in the directory, so does this job")
-	case seeing >= nodes || chain.inPlace != nil && len(others) == 0:
-		b.share(seeing, others)
-	case len(others) > 0:
-		spec.Batch.Copy = true
-		err = b.ship(ctx, fmt.Sprintf("on worker %s, %s", others[0].Worker, others[0].Problem))
-	default:
-		if err = b.ship(ctx, "no worker for the job is up to say whether it shares the directory; one that does runs the job in it"); errors.Is(err, errTooLarge) {
-			b.a.Notef("warning: no worker for the job is up, and %s is too large to ship unasked; only a worker that shares it can run the job", cli.Printable(b.dir))
-			err = nil
-		}
+	err = p.Decide(report)
+	spec.Batch.Copy, spec.Batch.Exclude = p.Copy, p.Exclude
+	if report.Here {
+		b.locateEnvironment()
 	}
 	if err == nil && b.outer != nil && !spec.Batch.Copy {
 		b.warnOfTemporaryDir()
@@ -100,19 +79,16 @@ func (b *batchJob) inform(format string, args ...any) {
 // identify determines the job's working directory. It records the path and the file system identity by which a worker
 // can tell whether it shares that directory.
 func (b *batchJob) identify(chosen string) error {
-	here, err := os.Getwd()
-	if err == nil {
-		here, err = filepath.EvalSymlinks(here) // a symlink in the path may exist only on this host
-	}
+	here, err := submit.CurrentDir()
 	if err != nil {
-		return cli.Usagef("cannot find the current directory: %v", err)
+		return err
 	}
 	spec := b.sub.Spec.Batch
 	if b.dir = cmp.Or(b.script.Flags.ProjectDir, b.script.Options["chdir"], chosen); !filepath.IsAbs(b.dir) {
 		b.dir = filepath.Join(here, b.dir)
 	}
 	b.dir = filepath.Clean(b.dir)
-	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = workerPath(here), b.script.Options.Has("ship") || b.sub.Spec.Project != nil
+	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = submit.WorkerPath(here), b.script.Options.Has("ship") || b.sub.Spec.Project != nil
 	spec.Dir, err = dirid.Of(b.dir)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
 	case !spec.Copy && (b.script.Options.Has("shared") || chosen != "" || absent && filepath.IsAbs(b.script.Options["chdir"])): // a path on the workers
@@ -122,29 +98,20 @@ func (b *batchJob) identify(chosen string) error {
 	case spec.Dir.Inode == 0:
 		spec.Copy = true
 	}
-	spec.Dir.Path = workerPath(b.dir)
+	spec.Dir.Path = submit.WorkerPath(b.dir)
 	return nil
 }
 
-// workerPath converts a local absolute path to the slash-separated form that workers use.
-func workerPath(local string) string { return path.Join("/", filepath.ToSlash(local)) }
-
-// probe asks the workers whether they share the job's directory.
-func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, err error) {
-	service, err := b.a.Connect()
-	if err != nil {
-		return report, err
-	}
+// locateEnvironment makes a shipped job find its built environment where the script looks for the user's own.
+func (b *batchJob) locateEnvironment() {
 	spec := &b.sub.Spec
-	question := entropy.DirectoryProbe{Dir: spec.Batch.Dir, Needs: spec.Needs(), Nodes: b.script.Translation.Shape.Nodes, Exclude: spec.Batch.Exclude}
-	if spec.Batch.Copy {
-		question.Dir.Inode = 0 // the job runs in a copy anyway, so only the reply's cluster settings are needed
+	if spec.Project == nil || spec.Setup == nil {
+		return
 	}
-	report, err = cli.Patiently(ctx, b.a, func() (entropy.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		err = cli.Usagef("the control plane is of an earlier release, which cannot run batch scripts in your directory; upgrade it, or use entropy submit")
+	variables := submit.Overlay(map[string]string{"HOME": b.a.Env("HOME")}, spec.Env)
+	if env := activeenv.Find(activeenv.Command{Dir: b.dir, Argv: spec.Command, Env: variables, Script: string(b.text)}); env != nil {
+		spec.Setup.Path = submit.WorkerPath(env.Path)
 	}
-	return report, err
 }
 
 // applyPolicy makes --no-requeue the default if the cluster's policy requires it.
@@ -163,19 +130,6 @@ func (b *batchJob) warnOfOutdated(workers []entropy.WorkerID) {
 	if names != nil {
 		b.a.Notef("warning: %s", slurm.OutdatedWarning(cli.Printable(slurm.CompressHosts(names))))
 	}
-}
-
-// share runs the job in the submit directory, excluding the workers that cannot access it.
-func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
-	spec := b.sub.Spec.Batch
-	for _, w := range others {
-		spec.Exclude = append(spec.Exclude, w.Worker)
-	}
-	if len(others) == 0 {
-		b.inform("the job runs in %s, which the workers share", cli.Printable(b.dir))
-		return
-	}
-	b.inform("the job runs in %s, which %d of %d workers share; --ship would use the others too", cli.Printable(b.dir), seeing, seeing+len(others))
 }
 
 // anyAttempt makes paths comparable across attempts of the job that runs sbatch, each of which has a different
@@ -215,7 +169,7 @@ func (b *batchJob) warnOfTemporaryDir() {
 
 // ship attaches a snapshot of the working directory to the job, to be uploaded as its project. The "why" argument is
 // the reason to show the user, or "" if the user asked for the upload.
-func (b *batchJob) ship(ctx context.Context, why string) error {
+func (b *batchJob) ship(ctx context.Context, p *submit.Placement, why string) error {
 	spec := &b.sub.Spec
 	if why = cli.Printable(why); spec.Project == nil {
 		options := submit.ProjectOptions(b.a, map[string]string{"": snapshot.Keep})
@@ -226,22 +180,11 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		if options.Fetched, options.Omit = jobcmd.FetchedFiles(ctx, b.dir); len(options.Omit) > 0 {
 			b.inform("the extra copies that a fetch made are not shipped: %s", cli.Printable(human.Some(slices.Sorted(maps.Keys(options.Omit)), 2)))
 		}
-		s, err := snapshot.Project(ctx, b.dir, options)
-		if err == nil {
-			if _, size := s.Totals(); size > maxAutoShip && why != "" && !options.NoIgnoreFiles {
-				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, human.Size(size))
-			}
-		} else if ctx.Err() == nil && !spec.Batch.Copy {
-			err = fmt.Errorf("%w: %w", errTooLarge, err)
-		}
+		project, err := p.Snapshot(ctx, options, why)
 		if err != nil {
-			return fmt.Errorf("cannot ship %s (%s): %w; list what the job does not need in .entropyignore", b.dir, cmp.Or(why, "--ship"), err)
-		}
-		submit.DescribeProject(b.a, s)
-		if err := s.Hash(ctx); err != nil {
 			return err
 		}
-		b.files = append(b.files, submit.ProjectFiles(s)...)
+		b.files = append(b.files, project...)
 	}
 	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
 	b.warnOfOwnPath()

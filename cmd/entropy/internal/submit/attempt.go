@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
@@ -100,16 +101,16 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 	if notBefore != "" {
 		stable.Spec.NotBefore, work = nil, []any{&stable, notBefore}
 	}
-	if sub.Spec.Batch != nil {
+	if dirid.Placement(&sub.Spec) != nil {
 		omitAttemptDetails(a, &stable.Spec)
-		sub.Spec.Labels = map[string]string{childkey.Label: childkey.BatchLabel(stable.Spec.Batch.Dir.Path, stable.Spec.Env)}
+		sub.Spec.Labels = map[string]string{childkey.Label: childkey.BatchLabel(dirid.Placement(&stable.Spec).Dir.Path, stable.Spec.Env)}
 		maps.Copy(sub.Spec.Labels, stable.Spec.Labels)
 	}
 	sub.IdempotencyKey, err = childKey(a, work)
 	return err
 }
 
-// omitAttemptDetails removes the host- and attempt-specific values that sbatch records in a spec, which would differ in
+// omitAttemptDetails removes the host- and attempt-specific values that sbatch or --here records in a spec, which would differ in
 // the next attempt. It copies the maps and structs that it changes.
 func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 	temp, attempt := a.Env("TMPDIR"), a.Env("ENTROPY_ASSIGNMENT_ID")
@@ -122,20 +123,30 @@ func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 		}
 		return text
 	}
-	batch := *spec.Batch
-	batch.Dir, batch.Copy, batch.Exclude, batch.Script = entropy.Directory{Path: batch.Dir.Path}, false, nil, general(batch.Script)
-	if spec.Batch.Copy { // otherwise keep the path: the next attempt cannot reuse a child that ran in this attempt's directory
-		batch.Dir.Path = general(batch.Dir.Path)
-	}
-	for _, variables := range []*map[string]string{&spec.Env, &batch.Variables} {
+	portable := func(variables map[string]string) map[string]string {
 		kept := make(map[string]string)
-		for name, value := range *variables {
+		for name, value := range variables {
 			if !childkey.LocalVariable().MatchString(name) {
 				kept[name] = general(value)
 			}
 		}
-		*variables = kept
+		return kept
 	}
+	p := dirid.Placement(spec)
+	dir := entropy.Directory{Path: p.Dir.Path}
+	if p.Copy { // otherwise keep the path: the next attempt cannot reuse a child that ran in this attempt's directory
+		dir.Path = general(dir.Path)
+	}
+	if spec.Setup != nil {
+		spec.Setup = new(*spec.Setup)
+		spec.Setup.Path = ""
+	}
+	if spec.Env = portable(spec.Env); spec.Here != nil {
+		spec.Here = &entropy.Here{Dir: dir}
+		return
+	}
+	batch := *spec.Batch
+	batch.Dir, batch.Copy, batch.Exclude, batch.Script, batch.Variables = dir, false, nil, general(batch.Script), portable(batch.Variables)
 	spec.Batch = &batch
 }
 

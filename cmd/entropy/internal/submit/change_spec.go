@@ -83,6 +83,12 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err
 	}
+	if f.Here {
+		project, err := f.placeAgain(ctx, a, &sub.Spec, &old.Spec)
+		if files = append(files, project...); err != nil {
+			return sub, nil, err
+		}
+	}
 	return sub, files, sub.Spec.Validate()
 }
 
@@ -141,6 +147,14 @@ func takeCheckpoint(take func(to, from *saves)) func(to, from *spec) {
 func takeLabels(to, from *spec)  { to.Labels = Overlay(to.Labels, from.Labels) }
 func takeRequire(to, from *spec) { to.Require = Overlay(to.Require, from.Require) }
 func takeInputs(to, from *spec)  { to.Inputs, to.InputTrees = from.Inputs, from.InputTrees }
+
+func takeProject(to, from *spec) { (&entropy.RetryChanges{Project: from.Project}).Apply(to) }
+
+func takeSetup(to, from *spec) {
+	if (&entropy.RetryChanges{Setup: from.Setup}).Apply(to); from.Setup == nil {
+		to.Setup = nil
+	}
+}
 
 func takeEnv(to, from *spec) {
 	to.Env, to.Secrets = Overlay(to.Env, from.Env), withoutKeys(to.Secrets, from.Env)

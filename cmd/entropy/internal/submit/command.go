@@ -26,7 +26,7 @@ func placeCommand(ctx context.Context, sub *entropy.Submission, files *Files, di
 	if err := files.placeSetup(ctx, spec.Setup, dir); err != nil {
 		return err
 	}
-	if len(spec.Command) > 0 && spec.Cwd == "" && !filepath.IsAbs(spec.Command[0]) &&
+	if len(spec.Command) > 0 && spec.Cwd == "" && spec.Here == nil && !filepath.IsAbs(spec.Command[0]) &&
 		(sub.Array == nil || !strings.Contains(spec.Command[0], placeholder(sub.Array))) {
 		place := files.shipCommand
 		if !strings.Contains(spec.Command[0], "/") {
@@ -132,5 +132,5 @@ func (files *Files) checkScript(_ context.Context, spec *entropy.JobSpec, dir st
 		return cli.Usagef("input %s is named %s in the job's directory", name, base).WithHint("change the command to: %s %s", spec.Command[0], base)
 	}
 	return cli.Usagef("%s is not an input, and jobs start in an empty directory, so %s would not find it", name, spec.Command[0]).
-		WithHint("upload it with --input %s (in a job file: inputs: [%s])", name, name)
+		WithHint("add --here to run the command in this directory, or upload only that file with --input %s (in a job file: inputs: [%s])", name, name)
 }

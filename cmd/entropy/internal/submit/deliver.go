@@ -4,11 +4,17 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/autostart"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // Prepare builds a submission from the flags and arguments, and collects its input files.
 func Prepare(ctx context.Context, a *cli.App, f *Flags, args []string) (sub entropy.Submission, files Files, err error) {
+	if f.Here && (len(args) > 0 || f.Spec.Image != "") {
+		if err = autostart.Cluster(ctx, a); err != nil {
+			return sub, nil, err
+		}
+	}
 	if sub, err = f.submission(ctx, a, args); err != nil {
 		return sub, nil, err
 	}
@@ -25,6 +31,12 @@ func Prepare(ctx context.Context, a *cli.App, f *Flags, args []string) (sub entr
 	}
 	if files, err = f.gatherAll(ctx, a); err != nil {
 		return sub, nil, err
+	}
+	if f.Here {
+		project, err := f.placeHere(ctx, a, &sub.Spec)
+		if files = append(files, project...); err != nil {
+			return sub, nil, err
+		}
 	}
 	files.makeExecutable(f.script)
 	err = placeCommand(ctx, &sub, &files, ".")

@@ -24,6 +24,7 @@ type Flags struct {
 	require, label, env, secret         []string
 	hold, noRequeue, checkpoint         bool
 
+	Here                     bool
 	ProjectDir, setup        string
 	input, links, setupFiles []string
 	after, inputFrom         []string

@@ -46,14 +46,16 @@ var options = []option{
 		"set an environment variable to a secret: `KEY=NAME` for a stored secret, or KEY=file:/PATH for a file on the worker (repeatable)"),
 
 	// Files.
+	parsed("here", func(f *Flags) any { return &f.Here }, func(to, from *spec) { to.Here = from.Here },
+		"run in the current directory with your environment, or in a copy whose changes come back if workers do not share it"),
 	parsed("input", func(f *Flags) any { return &f.input }, takeInputs,
 		"upload the file or directory `PATH` to the job's working directory and ENTROPY_INPUT_DIR (repeatable)"),
-	parsed("project", func(f *Flags) any { return &f.ProjectDir }, func(to, from *spec) { to.Project = from.Project },
+	parsed("project", func(f *Flags) any { return &f.ProjectDir }, takeProject,
 		"upload `DIR` and run the job in it, without what .gitignore and .entropyignore exclude"),
 	parsed("links", func(f *Flags) any { return &f.links }, nil,
 		"`CHOICE` for links that point outside the project: ship (upload the target), keep (workers have the path), or "+
 			"PATH=CHOICE for one link (repeatable)"),
-	parsed("setup", func(f *Flags) any { return &f.setup }, func(to, from *spec) { to.Setup = from.Setup },
+	parsed("setup", func(f *Flags) any { return &f.setup }, takeSetup,
 		"build the job's environment once per worker from a pip, uv or conda file or pyproject.toml, or with a shell "+
 			"`COMMAND` that installs into $ENTROPY_ENV_DIR"),
 	parsed("setup-file", func(f *Flags) any { return &f.setupFiles }, nil,

@@ -25,8 +25,8 @@ func (f *Flags) checkProject() (*entropy.Setup, error) {
 	switch {
 	case f.ProjectDir == "" && f.given.Changed("project"):
 		return nil, cli.Usagef("--project needs a directory, but it is empty; use . for the current directory")
-	case f.ProjectDir == "" && len(f.links) > 0:
-		return nil, cli.Usagef("--links requires --project")
+	case f.ProjectDir == "" && !f.Here && len(f.links) > 0:
+		return nil, cli.Usagef("--links requires --project or --here")
 	case f.setup == "" && len(f.setupFiles) > 0:
 		return nil, cli.Usagef("--setup-file requires --setup")
 	case f.setup == "":
@@ -50,16 +50,9 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 	if dir == "" {
 		return nil, nil
 	}
-	o := ProjectOptions(a, make(map[string]string))
-	o.Fetched, o.Omit = changes.Fetched(dir)
-	for _, choice := range links {
-		name := ""
-		if at := strings.LastIndexByte(choice, '='); at >= 0 {
-			name, choice = path.Clean(filepath.ToSlash(choice[:at])), choice[at+1:]
-		}
-		if o.Links[name] = choice; choice != snapshot.Ship && choice != snapshot.Keep {
-			return nil, cli.Usagef("invalid choice %.40q for links: use ship or keep", choice)
-		}
+	o, err := projectOptions(a, dir, links)
+	if err != nil {
+		return nil, err
 	}
 	s, err := snapshot.Project(ctx, dir, o)
 	if err == nil {
@@ -70,6 +63,22 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 		return nil, localError(ctx, "--project", dir, err)
 	}
 	return ProjectFiles(s), nil
+}
+
+// projectOptions adds the values of --links, and the files that were fetched into dir, to [ProjectOptions].
+func projectOptions(a *cli.App, dir string, links []string) (snapshot.Options, error) {
+	o := ProjectOptions(a, make(map[string]string))
+	o.Fetched, o.Omit = changes.Fetched(dir)
+	for _, choice := range links {
+		name := ""
+		if at := strings.LastIndexByte(choice, '='); at >= 0 {
+			name, choice = path.Clean(filepath.ToSlash(choice[:at])), choice[at+1:]
+		}
+		if o.Links[name] = choice; choice != snapshot.Ship && choice != snapshot.Keep {
+			return o, cli.Usagef("invalid choice %.40q for links: use ship or keep", choice)
+		}
+	}
+	return o, nil
 }
 
 // ProjectOptions returns the options for listing a project's files. If this command runs inside a batch job, the
@@ -126,11 +135,11 @@ func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
 	a.Notef("warning: the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
 }
 
-// gatherAll returns a job's inputs and its project.
+// gatherAll returns a job's inputs and, unless placeHere does that, its project.
 func (f *Flags) gatherAll(ctx context.Context, a *cli.App) (Files, error) {
 	files, err := gatherInputs(ctx, f.input)
-	if err != nil {
-		return nil, err
+	if err != nil || f.Here {
+		return files, err
 	}
 	project, err := gatherProject(ctx, a, f.ProjectDir, f.links)
 	return append(files, project...), err

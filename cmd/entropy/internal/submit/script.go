@@ -263,7 +263,11 @@ func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
 	if err := override(header, given); err != nil {
 		return nil, err
 	}
-	if s.inProject = PathBelow(merged.ProjectDir, s.shipped); s.inProject == "" {
+	dir := merged.ProjectDir
+	if info, err := os.Stat(s.shipped); merged.Here && err == nil && info.Mode()&0o100 != 0 { // otherwise only an uploaded copy can be executed
+		dir = "."
+	}
+	if s.inProject = PathBelow(dir, s.shipped); s.inProject == "" {
 		merged.input = append(slices.DeleteFunc(merged.input, func(p string) bool { return filepath.Clean(p) == filepath.Clean(s.path) }), s.shipped)
 	}
 	merged.script = s.shipped

@@ -1,0 +1,137 @@
+//go:build linux && cgo
+
+package autostart
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/connect"
+)
+
+// flags keep the cluster off the network and off the default ports, and run its jobs under the user's own account.
+const flags = "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --no-gossip --no-discovery --run-as worker --log-level warn"
+
+// Cluster starts a private cluster if the account has never had a cluster, and starts it again if it has stopped.
+// It does nothing if another cluster is configured, even an unreachable one.
+func Cluster(ctx context.Context, a *cli.App) error {
+	data := a.DataDir()
+	// The marker holds the URL of the last automatic start, and is empty during one. Another URL in the data directory
+	// shows that the user has since started the cluster with flags of their own.
+	marker := filepath.Join(data, connect.AutostartDir, "url")
+	if configured(a.Finder()) || used(data) && !exists(marker) || hasService(a.Finder()) {
+		return nil
+	}
+	lock, err := openLocked(marker)
+	if err != nil {
+		return fmt.Errorf("start a private cluster: %w", err)
+	}
+	defer lock.Close()
+	published := filepath.Join(data, connect.URLFile)
+	if last, url := read(marker), read(published); last != "" && last != url || url != "" && !refuses(ctx, url) {
+		return nil
+	}
+	if err := lock.Truncate(0); err != nil {
+		return err
+	}
+	pid, err := start(data)
+	if err != nil {
+		return fmt.Errorf("start a private cluster: %w", err)
+	}
+	a.Notef("started a private cluster in the background, with its data in %s; stop it with: kill %d", cli.Printable(data), pid)
+	_, err = lock.WriteString(read(published))
+	return err
+}
+
+// configured reports whether flags, variables or a login name a cluster.
+func configured(f *connect.Finder) bool {
+	named := cmp.Or(f.Server, f.TokenFile, f.Getenv("ENTROPY_SERVER"), f.Getenv("ENTROPY_TOKEN"), f.Getenv("ENTROPY_TOKEN_FILE"), f.Getenv("ENTROPY_JOB_ID"))
+	return named != "" || !filepath.IsAbs(f.DataDir()) || exists(filepath.Dir(f.LoginFile())) // the directory outlasts a logout
+}
+
+func hasService(f *connect.Finder) bool {
+	dir, err := f.ControlDir()
+	return err != nil || dir != f.DataDir() || f.ServiceAdvice() != ""
+}
+
+// used reports whether a control plane or a worker has run in a data directory.
+func used(data string) bool {
+	return slices.ContainsFunc([]string{fabric.JournalFile, connect.AdminTokenFile, connect.URLFile, "worker"},
+		func(name string) bool { return exists(filepath.Join(data, name)) })
+}
+
+func exists(file string) bool {
+	_, err := os.Lstat(file)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func read(file string) string {
+	text, _ := os.ReadFile(file) // a missing file counts as empty
+	return strings.TrimSpace(string(text))
+}
+
+// openLocked creates a file if necessary, and waits for its lock.
+func openLocked(file string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// refuses reports whether nothing listens at a control plane's URL.
+func refuses(ctx context.Context, url string) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(url, "http://"))
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// start runs entropy up in a session of its own, and waits until its worker has registered.
+func start(data string) (pid int, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return 0, err
+	}
+	log, err := os.OpenFile(filepath.Join(data, connect.AutostartDir, "log"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|os.O_APPEND, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer log.Close()
+	up := exec.Command(self, append([]string{"up", "--data", data}, strings.Fields(flags)...)...)
+	up.Dir, up.Stderr, up.SysProcAttr = "/", log, &syscall.SysProcAttr{Setsid: true}
+	greeting, err := up.StdoutPipe()
+	if err == nil {
+		err = up.Start()
+	}
+	if err != nil {
+		return 0, err
+	}
+	if _, err := bufio.NewReader(greeting).ReadString('\n'); err != nil {
+		err = up.Wait()
+		_, cause, _ := strings.Cut("\n"+read(log.Name()), "\nentropy: ")
+		cause, _, _ = strings.Cut(cause, "\n")
+		return 0, fmt.Errorf("%s; see %s", cmp.Or(cause, fmt.Sprint(err)), log.Name())
+	}
+	return up.Process.Pid, nil
+}

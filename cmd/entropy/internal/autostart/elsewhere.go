@@ -1,0 +1,12 @@
+//go:build !linux || !cgo
+
+package autostart
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Cluster does nothing, because this build has no control plane.
+func Cluster(context.Context, *cli.App) error { return nil }

@@ -1,0 +1,238 @@
+package submit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+)
+
+// hereJob holds the state of a submission with --here.
+type hereJob struct {
+	Placement
+	flags   *Flags
+	spec    *entropy.JobSpec
+	project Files // nil if the directory is not shipped
+}
+
+// placeHere makes a job run in the current directory or in a copy, with this process's environment. It returns the
+// project to upload, if the job needs one.
+func (f *Flags) placeHere(ctx context.Context, a *cli.App, spec *entropy.JobSpec) (Files, error) {
+	if spec.Cwd != "" || spec.Handler != "" || spec.Batch != nil {
+		return nil, cli.Usagef("--here cannot be combined with --cwd, --handler or a job of sbatch")
+	}
+	spec.Here, spec.Project = new(entropy.Here), nil
+	h := &hereJob{flags: f, spec: spec, Placement: Placement{Here: spec.Here, App: a, Nodes: 1, ShipFlag: "--project .", Inform: a.Notef}}
+	if n := spec.Nodes; n != nil && !n.Share {
+		h.Nodes = n.Fewest()
+	}
+	for _, step := range []func(context.Context) error{h.identify, h.export, h.followDependencies, h.place} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return h.project, nil
+}
+
+func (h *hereJob) identify(context.Context) (err error) {
+	if h.Local, err = CurrentDir(); err != nil {
+		return err
+	}
+	if project := h.flags.ProjectDir; project != "" {
+		if dir, _ := filepath.EvalSymlinks(resolvePath(h.Local, project)); dir != h.Local {
+			return cli.Usagef("--here runs the job in the current directory, but --project names %s; change to that directory first", project)
+		}
+		h.Copy = true
+	}
+	if h.Dir, err = dirid.Of(h.Local); err != nil {
+		return cli.Usagef("cannot use the current directory: %v", err)
+	}
+	h.Dir.Path = WorkerPath(h.Local)
+	switch attempt := h.App.Env("ENTROPY_ASSIGNMENT_ID"); {
+	case h.Copy:
+	case h.Dir.Inode == 0:
+		h.Copy, h.Why = true, "workers cannot identify this directory"
+	case attempt != "" && (strings.Contains(h.Local, attempt) || PathBelow(AttemptDir(h.App), h.Local) != ""):
+		h.Copy, h.Why = true, "this directory is deleted when the calling job ends"
+	}
+	return nil
+}
+
+func (h *hereJob) export(ctx context.Context) error {
+	if h.spec.Image != "" { // PATH and the like would be wrong in the image
+		return nil
+	}
+	outer, err := OuterJob(ctx, h.App)
+	if err != nil {
+		return err
+	}
+	env := map[string]string{}
+	for _, entry := range Environ(h.App) {
+		if name, value, _ := strings.Cut(entry, "="); !slices.Contains([]string{"", "_", "OLDPWD", "SHLVL"}, name) { // a shell sets these itself
+			env[name] = value
+		}
+	}
+	return Exporter{App: h.App, Outer: outer, Inform: h.Inform}.Add(h.spec, env)
+}
+
+// followDependencies makes the job run where the jobs that it waits for leave their files.
+func (h *hereJob) followDependencies(ctx context.Context) error {
+	service, err := h.App.Connect()
+	if err != nil {
+		return err
+	}
+	for _, d := range h.spec.After {
+		j, err := cli.Patiently(ctx, h.App, func() (*entropy.Job, error) { return service.Job(ctx, d.Job) })
+		if err != nil {
+			return err
+		}
+		switch p := dirid.Placement(&j.Spec); {
+		case j.Spec.Project != nil && (j.Spec.Here == nil || p.Dir.Path != h.Dir.Path) && d.Into == "":
+			h.Inform("warning: job %s is not a --here job of this directory, so this job gets only those of its files that you have fetched", cli.JobRef(j))
+		case p == nil || p.Dir.Path != h.Dir.Path:
+		case j.Spec.Project == nil:
+			if !j.State.Terminal() {
+				h.InPlace = j
+			}
+		case !p.Copy:
+			h.Undecided = j
+		case !h.Copy:
+			h.Copy, h.Why = true, "job "+cli.JobRef(j)+" runs in one"
+		}
+	}
+	return nil
+}
+
+func (h *hereJob) place(ctx context.Context) error {
+	report, err := h.Probe(ctx, h.spec)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && !report.Here {
+		return cli.Usagef("the control plane is of an earlier release, which does not support --here; upgrade it, or use entropy srun or sbatch")
+	} else if err != nil {
+		return err
+	}
+	h.Ship = func(why string) error { return h.ship(ctx, cli.Printable(why), len(report.Workers)) }
+	if err = h.Decide(report); h.project == nil {
+		h.Parents = dirid.Parents(&h.Dir)
+	}
+	return err
+}
+
+func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
+	if h.InPlace != nil {
+		return cli.Usagef("job %s runs in the directory, so a copy (%s) would lack its files; submit this job when that one has ended",
+			cli.JobRef(h.InPlace), cmp.Or(why, h.ShipFlag))
+	}
+	o, err := projectOptions(h.App, h.Local, append([]string{"keep"}, h.flags.links...))
+	if err != nil {
+		return err
+	}
+	o.ShipKnown = true
+	project, err := h.Snapshot(ctx, o, why)
+	if err == nil {
+		err = h.replaceEnvironment(project)
+	}
+	if err != nil {
+		return err
+	}
+	takers := ""
+	if workers > 0 {
+		takers = "; " + human.Count(workers, "worker") + " can take it"
+	}
+	h.Inform("the job runs in a copy of the directory (%s)%s", cmp.Or(why, "as requested"), takers)
+	h.project = project
+	return h.checkArguments()
+}
+
+// replaceEnvironment gives a copy a setup in place of the environment that the command would use on this host.
+func (h *hereJob) replaceEnvironment(project Files) error {
+	spec := h.spec
+	env := activeenv.Find(activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env})
+	if env == nil || spec.Image != "" || project.has(cmp.Or(PathBelow(h.Local, env.Path), "/")) {
+		return nil
+	}
+	if spec.Setup == nil && !h.flags.given.Changed("setup") {
+		switch spec.Setup = h.recipeFor(env, project); {
+		case spec.Setup != nil:
+			h.SetupForCopy = true
+			h.Inform("workers build %s from %s; --setup chooses another recipe", cli.Printable(env.Path), spec.Setup.Command)
+		case env.Needed:
+			return fmt.Errorf("the job needs the environment %s, which cannot be shipped, and %w; "+
+				"add --setup FILE with a requirements or conda file, or --setup= to use the workers' software", env.Path, errNoRecipe)
+		default:
+			h.Inform("warning: the environment %s is not shipped; if the job needs it, add --setup FILE", cli.Printable(env.Path))
+		}
+	}
+	if spec.Setup != nil {
+		spec.Setup = new(*spec.Setup)
+		spec.Setup.Path = WorkerPath(env.Path)
+	}
+	return nil
+}
+
+// recipeFor returns the setup that builds env from the project's files, or nil.
+func (h *hereJob) recipeFor(env *activeenv.Environment, project Files) (setup *entropy.Setup) {
+	for _, name := range env.Recipes {
+		if !project.has(name) {
+			continue
+		}
+		if _, err := recipe.For(&entropy.Setup{Command: name}, setupFiles{project, h.Local, true}); err != nil && name == "pyproject.toml" {
+			continue // it may only configure tools
+		}
+		if setup == nil {
+			setup = &entropy.Setup{Command: name}
+		} else if (name == "pyproject.toml" || name == "setup.py") && path.Ext(setup.Command) != ".lock" && env.HasPackage(h.Local) {
+			setup.Files = []string{name} // install the project's own package too
+			break
+		}
+	}
+	return setup
+}
+
+// checkArguments reports the local files that the command names, but that the copy lacks.
+func (h *hereJob) checkArguments() error {
+	for i, word := range h.spec.Command {
+		if _, value, ok := strings.Cut(word, "="); ok {
+			word = value
+		}
+		file := resolvePath(h.Local, word)
+		name := PathBelow(h.Local, file)
+		switch info, err := os.Stat(file); {
+		case err != nil || !info.Mode().IsRegular() || i == 0 && !strings.Contains(word, "/"):
+		case h.spec.Setup != nil && PathBelow(h.spec.Setup.Path, file) != "":
+		case name == "" && filepath.IsAbs(word), name != "" && h.project.has(name):
+		case name == "":
+			h.Inform("warning: %s is outside the directory, so it is not shipped", cli.Printable(word))
+		case i == 0 && len(h.spec.After) == 0:
+			return h.project.checkExcluded(name)
+		default:
+			h.Inform("warning: %s is not shipped; if the job reads it, include it with a line that starts with ! in .entropyignore", cli.Printable(name))
+		}
+	}
+	return nil
+}
+
+// placeAgain applies --here to the copy of an earlier job, which keeps its variables and inputs.
+func (f *Flags) placeAgain(ctx context.Context, a *cli.App, spec, old *entropy.JobSpec) (Files, error) {
+	if old.Here != nil && old.Here.SetupForCopy && !f.given.Changed("setup") {
+		spec.Setup = nil
+	}
+	project, err := f.placeHere(ctx, a, spec)
+	if err != nil {
+		return nil, err
+	}
+	var described entropy.JobSpec
+	err = project.Describe(&described)
+	spec.Project = described.Project
+	return project, err
+}
