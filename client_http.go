@@ -65,14 +65,22 @@ func (q *call) encode() ([]byte, error) {
 	return json.Marshal(q.body)
 }
 
-// dropTimes removes [Tree.Times] from the request body if the error shows that an older control plane rejected that
-// field. It reports whether the body changed.
-func (q *call) dropTimes(refusal error) bool {
-	if ErrorCode(refusal) != CodeInvalid || !strings.Contains(refusal.Error(), ".times: there is no such field") {
+// dropOptional removes [Tree.Times] or the Git commit from the request body if the error shows that an older control
+// plane rejected that field. It reports whether the body changed.
+func (q *call) dropOptional(refusal error) bool {
+	var field string
+	switch {
+	case ErrorCode(refusal) != CodeInvalid:
+		return false
+	case strings.Contains(refusal.Error(), ".times: there is no such field"):
+		field = `("tree":"\w{64}"[^{}]*),"times":"\w{64}"`
+	case strings.Contains(refusal.Error(), ".git_describe: there is no such field"):
+		field = `(),"git_describe":"[^"]*-g\w{40,64}(?:-dirty)?"`
+	default:
 		return false
 	}
 	b, _ := q.encode() // cannot fail, because the body was already encoded once
-	without := regexp.MustCompile(`("tree":"\w{64}"[^{}]*),"times":"\w{64}"`).ReplaceAll(b, []byte("$1"))
+	without := regexp.MustCompile(field).ReplaceAll(b, []byte("$1"))
 	q.body = encodedBody(without)
 	return len(without) < len(b)
 }
@@ -111,7 +119,7 @@ func (c *Client) callOnce(ctx context.Context, q call) error {
 	}
 	resp, sent, err := c.do(req)
 	if err != nil {
-		if q.dropTimes(err) {
+		if q.dropOptional(err) {
 			return c.callOnce(ctx, q)
 		}
 		return c.transportError(req, err, q.mutates && sent)

@@ -56,6 +56,9 @@ type JobSpec struct {
 	Batch      *Batch            `json:"batch,omitempty"`      // nil unless submitted with sbatch
 	Here       *Here             `json:"here,omitempty"`       // nil unless submitted with --here
 
+	// Git is like [Tree.Git], for the directory of a job that has Batch or Here but no project.
+	Git string `json:"git_describe,omitempty"`
+
 	Actor bool `json:"actor,omitempty"` // the job gets a token and a mailbox, and its children end when it does
 
 	Retry      RetryPolicy `json:"retry,omitzero"`      // how often and how soon the job runs again after a failure

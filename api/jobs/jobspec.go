@@ -15,7 +15,7 @@ import (
 )
 
 // SpecHash returns the hex SHA-256 of the spec's JSON. Two submissions with the same ID are duplicates if their hashes
-// match, and conflict otherwise. It leaves out [Tree.Times].
+// match, and conflict otherwise. It leaves out [Tree.Times] and the Git commit.
 func (s *JobSpec) SpecHash() (string, error) {
 	b, err := encodeSpec(s.timeless())
 	if err != nil {

@@ -23,15 +23,19 @@ type Tree struct {
 	// Times is the hash of a blob with the modification times of a project's files, or "". It is
 	// not part of a job's identity: specs that differ only in Times have the same hash.
 	Times string `json:"times,omitempty"`
+	// Git describes a project's Git checkout at the time of submission, as [TAG-]DISTANCE-gCOMMIT[-dirty], or is "".
+	// Like Times, it is not part of a job's identity.
+	Git string `json:"git_describe,omitempty"`
 }
 
 // Setup builds a job's software environment, once per worker and tenant.
 type Setup struct {
-	// Command is a shell command that installs into $ENTROPY_ENV_DIR, or the path of a
-	// requirements file, uv.lock, pyproject.toml or conda environment file, for which workers have a recipe.
+	// Command is a shell command that installs into $ENTROPY_ENV_DIR, or the path of a requirements file, uv.lock,
+	// pyproject.toml, setup.py, conda environment file, package.json or package-lock.json, for which workers have a recipe.
 	Command string `json:"command"`
 	// Files lists paths in the project or the inputs, in addition to those mentioned in Command. The command sees only
-	// these files, and runs again when one of them changes.
+	// these files, and runs again when one of them changes. In a job with [Here], "pyproject.toml" or "setup.py" also adds
+	// the directory's own package to a requirements or conda file.
 	Files []string `json:"files,omitempty"`
 	// Path is the absolute path of the submitter's own environment, or "". A job that runs in a copy of the submitter's
 	// directory finds the built environment there too.
@@ -58,19 +62,19 @@ func (s *JobSpec) Trees() []Tree {
 	return append([]Tree{*s.Project}, s.InputTrees...)
 }
 
-// timeless returns the spec without the modification times of its trees.
+// timeless returns the spec without the modification times of its trees and its Git commit.
 func (s *JobSpec) timeless() *JobSpec {
-	if s.Project == nil && len(s.InputTrees) == 0 {
+	if s.Project == nil && len(s.InputTrees) == 0 && s.Git == "" {
 		return s
 	}
 	c := *s
-	if c.Project != nil {
+	if c.Git = ""; c.Project != nil {
 		c.Project = new(*c.Project)
-		c.Project.Times = ""
+		c.Project.Times, c.Project.Git = "", ""
 	}
 	c.InputTrees = slices.Clone(c.InputTrees)
 	for i := range c.InputTrees {
-		c.InputTrees[i].Times = ""
+		c.InputTrees[i].Times, c.InputTrees[i].Git = "", ""
 	}
 	return &c
 }
@@ -99,7 +103,13 @@ func (s *JobSpec) NeedsTrees() bool {
 	return s.Project != nil || s.Setup != nil || len(s.InputTrees) > 0 || s.TakesResults()
 }
 
+// maxGit limits the length of [Tree.Git].
+const maxGit = 256
+
 func (s *JobSpec) validateTrees(bad plain.Report) {
+	if len(s.Git) > maxGit || slices.ContainsFunc(s.Trees(), func(t Tree) bool { return len(t.Git) > maxGit }) {
+		bad("git_describe is longer than %d bytes", maxGit)
+	}
 	if !s.NeedsTrees() {
 		return
 	}

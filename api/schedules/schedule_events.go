@@ -67,12 +67,12 @@ func (s *ScheduleSpec) CreateAs(entityName string, old *Schedule, principal stri
 	return scheduleEvent(ScheduleCreated, now, a)
 }
 
-// timeless returns the spec without the modification times of its project.
+// timeless returns the spec without the modification times of its project and its Git commit.
 func (s *ScheduleSpec) timeless() *ScheduleSpec {
 	c := *s
-	if c.Job.Project != nil {
+	if c.Job.Git = ""; c.Job.Project != nil {
 		c.Job.Project = new(*c.Job.Project)
-		c.Job.Project.Times = ""
+		c.Job.Project.Times, c.Job.Project.Git = "", ""
 	}
 	return &c
 }

@@ -32,7 +32,7 @@ def child_key(submission: Any) -> str:
     if labels:
         submission["spec"]["labels"] = labels
     if submission["spec"].get("project"):
-        submission["spec"]["project"] = {k: v for k, v in submission["spec"]["project"].items() if k != "times"}
+        submission["spec"]["project"] = {k: v for k, v in submission["spec"]["project"].items() if k not in ("times", "git_describe")}
     digest = hashlib.sha256(json.dumps(submission, sort_keys=True, default=plain).encode()).hexdigest()[:24]
     directory = os.path.dirname(os.environ.get("ENTROPY_PROGRESS", "")) or tempfile.gettempdir()
     path = os.path.join(directory, f"entropy-{os.environ.get('ENTROPY_ASSIGNMENT_ID', '')}-python-{digest}")

@@ -90,14 +90,16 @@ class Transport:
                 raise OutcomeUnknown("cannot parse the response from %s to %s %s" % (self.server, method, path),
                                      "check that the client and the control plane run compatible releases", "unknown") from None
 
-        try:
-            return self.repeat(once, patience)
-        except InvalidRequest as e:
-            if data is None or ".times: there is no such field" not in e.message:
-                raise
-        # An older control plane takes a project only without its modification times.
-        data = re.sub(rb'("tree": "\w{64}"[^{}]*), "times": "\w{64}"', rb"\1", data)
-        return self.repeat(once, patience)
+        while True:
+            try:
+                return self.repeat(once, patience)
+            except InvalidRequest as e:  # an older control plane takes a project only without its modification times or commit
+                unknown = re.search(rb"\.(times|git_describe): there is no such field", e.message.encode())
+                if data is None or not unknown:
+                    raise
+                data, dropped = re.subn(rb'("tree": "\w{64}"[^{}]*), "%s": "[^"]*"' % unknown[1], rb"\1", data)
+                if not dropped:
+                    raise
 
     def repeat(self, once: Callable[[], Any], patience: Optional[float] = None) -> Any:
         """Calls once, and again while the control plane is away."""

@@ -9,6 +9,7 @@ import hashlib
 import logging
 from typing import Any
 
+from . import _checkout
 from .content import Blob, Hashes, read_small
 from .listing import MAX_ENTRIES as MAX_ENTRIES
 from .listing import Entry as Entry
@@ -62,6 +63,9 @@ class Tree(Listing):
             times = "".join(["entropy-times 1\n", *(f"{min(t, 2**63 - 1)}\n" for t in modified)]).encode()
             blobs.append(Blob(hashlib.sha256(times).hexdigest(), len(times), self.local, lambda: times))
             named["times"] = blobs[-1].sha256
+            git = _checkout.describe(self._root)
+            if git:
+                named["git_describe"] = git
         return named, [manifest, *blobs]
 
     def _pack(self, hashes: Hashes) -> tuple[list[str], list[list[Blob]]]:

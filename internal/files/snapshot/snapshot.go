@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/checkout"
 	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -58,7 +59,8 @@ type Snapshot struct {
 	// FirstIgnored names the first few ignored paths.
 	FirstIgnored []string
 
-	timed    bool // the tree has modification times
+	timed    bool   // the tree has modification times
+	git      string // see [entropy.Tree.Git]
 	manifest tree.Manifest
 	sources  []source // one for each entry
 	members  [][]int  // the entries in each blob
@@ -117,6 +119,9 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 		return nil, invalid("%s is not a directory", dir)
 	}
 	s := &Snapshot{Dir: abs, timed: project, hashes: newHashCache(o.CacheDir, root)}
+	if project {
+		s.git = checkout.Describe(ctx, root)
+	}
 	w := &walker{Snapshot: s, ctx: ctx, options: o, project: project, chosen: map[string]bool{}}
 	top := place{local: root, root: root}
 	if project && !o.NoIgnoreFiles {
@@ -295,7 +300,7 @@ func (s *Snapshot) packContent(i int) (content []byte, err error) {
 // Tree returns the reference to the snapshot for a job's spec, and the blobs to upload for it. Call Hash first.
 func (s *Snapshot) Tree() (entropy.Tree, []Blob, error) {
 	text := s.manifest.Encode()
-	t := entropy.Tree{Path: filepath.Base(s.Dir), SHA256: tree.Sum(text)}
+	t := entropy.Tree{Path: filepath.Base(s.Dir), SHA256: tree.Sum(text), Git: s.git}
 	if len(text) > tree.MaxManifest {
 		return t, nil, entropy.Errorf(entropy.CodeTooLarge, "the list of files in %s is larger than %d MiB; pack some into an archive", s.Dir, tree.MaxManifest>>20)
 	}

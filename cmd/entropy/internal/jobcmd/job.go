@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/checkout"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -344,13 +345,20 @@ func gpuShares(j *entropy.Job) string {
 	return strings.Join(names, ", ")
 }
 
-// ContentFacts calls add with the lines that describe a job's project, setup and input directories.
+// ContentFacts calls add with the lines that describe a job's project, commit, setup and input directories.
 func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
 	describe := func(t entropy.Tree) string {
 		return t.Path + " (" + human.Count(t.Files, "file") + ", " + human.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
 	}
+	git := spec.Git
 	if spec.Project != nil {
 		add("Project", describe(*spec.Project))
+		git = spec.Project.Git
+	}
+	if state, ok := checkout.Parse(git); ok && state.Dirty {
+		add("Commit", state.Commit+", with uncommitted changes")
+	} else if ok {
+		add("Commit", state.Commit)
 	}
 	if spec.Setup != nil {
 		add("Setup", spec.Setup.Command)

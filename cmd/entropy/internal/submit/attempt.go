@@ -93,9 +93,10 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 		return nil
 	}
 	stable := *sub
+	stable.Spec.Git = ""
 	if p := sub.Spec.Project; p != nil {
 		stable.Spec.Project = new(*p)
-		stable.Spec.Project.Times = ""
+		stable.Spec.Project.Times, stable.Spec.Project.Git = "", ""
 	}
 	var work any = &stable
 	if notBefore != "" {

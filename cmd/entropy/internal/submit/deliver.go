@@ -53,6 +53,7 @@ func Deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files File
 	if err := files.Upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
+	recordCommit(ctx, &sub.Spec)
 	if err := nameChild(a, &sub, notBefore); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
