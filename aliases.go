@@ -716,9 +716,6 @@ type StopDirective = jobs.StopDirective
 // See [jobs.Batch].
 type Batch = jobs.Batch
 
-// Here is [jobs.Here].
-type Here = jobs.Here
-
 // Directory identifies a directory, so that another host can tell it from one with the same path.
 //
 // See [jobs.Directory].
@@ -1063,6 +1060,11 @@ type Standing = jobs.Standing
 // See [jobs.Settlement].
 func Settlement(after []Dependency, at map[JobID]Standing) Settle { return jobs.Settlement(after, at) }
 
+// Here makes a job run in the submitter's directory on a worker that shares it.
+//
+// See [jobs.Here].
+type Here = jobs.Here
+
 // History is a timeline, for display, of the attempts that each worker ran.
 //
 // See [jobs.History].
@@ -1146,6 +1148,10 @@ type Rates = jobs.Rates
 //		Checkpoint *CheckpointPolicy // nil disables checkpoints
 //		Console    *Console          // nil unless the job is interactive
 //		Batch      *Batch            // nil unless submitted with sbatch
+//		Here       *Here             // nil unless submitted with --here
+//
+//		// Git is like Tree.Git, for the directory of a job that has Batch or Here but no project.
+//		Git string
 //
 //		Actor bool // the job gets a token and a mailbox, and its children end when it does
 //

@@ -129,6 +129,10 @@ type Retry = entropy.RetryPolicy
 //		Checkpoint *entropy.CheckpointPolicy // nil disables checkpoints
 //		Console    *entropy.Console          // nil unless the job is interactive
 //		Batch      *entropy.Batch            // nil unless submitted with sbatch
+//		Here       *entropy.Here             // nil unless submitted with --here
+//
+//		// Git is like Tree.Git, for the directory of a job that has Batch or Here but no project.
+//		Git string
 //
 //		Actor bool // the job gets a token and a mailbox, and its children end when it does
 //

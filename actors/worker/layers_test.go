@@ -127,7 +127,7 @@ func TestArtifactsOfAMountedProject(t *testing.T) {
 func TestALinkThatGrowsExceedsALimit(t *testing.T) {
 	for _, target := range []string{"a/b", "a" + strings.Repeat("/bbb", 1000)} {
 		f := setupFiles{manifests: []*tree.Manifest{{Entries: []tree.Entry{{Kind: tree.Link, Path: "a", Target: target}}}}}
-		err := f.addAll(&recipe.Recipe{Required: []string{"a"}}, &recipe.Build{}, "")
+		err := f.addAll(&recipe.Recipe{Required: []string{"a"}}, &recipe.Build{})
 		if !errors.As(err, new(recipe.LimitError)) || len(f.paths[len(f.paths)-1]) > 4096 {
 			t.Fatalf("a target of %d bytes: %v, after %d paths", len(target), err, len(f.paths))
 		}

@@ -115,37 +115,66 @@ func (n *Node) planSetup(ctx context.Context, a *entropy.Assignment, plan *works
 	if err != nil {
 		return nil, err
 	}
+	if r.Here = a.Spec.Here != nil; a.Spec.Project != nil {
+		r.Git = a.Spec.Project.Git
+	}
 	build := recipe.Build{Script: r.Script}
 	if n.exec.packages() {
 		if build, err = r.Build(files); err != nil {
 			return nil, err
 		}
 	}
-	if err := files.addAll(&r, &build, plan.Project); err != nil {
+	if err := files.addAll(&r, &build); err != nil {
 		return nil, err
 	}
-	as := n.accounts.of(a)
-	key := fmt.Appendf(nil, "%q %d %t\n", build.Script, as.UID, as.Own)
-	for _, m := range files.manifests {
-		for _, e := range workspace.SetupEntries(m, files.paths) {
-			key = fmt.Appendf(key, "%c %q %t %s %q\n", e.Kind, e.Path, e.Mode&0o100 != 0, e.SHA256, e.Target)
-		}
+	listed := len(files.paths)
+	files.addReplaced(&build, plan.Project)
+	as, variables := n.accounts.of(a), variablesKey(&build, a.Spec.Env)
+	key := func(script string, paths []string) []byte {
+		return files.appendKey(fmt.Appendf(nil, "%q %d %t\n%s", script, as.UID, as.Own, variables), paths)
 	}
-	for _, name := range build.Inputs {
-		if e := files.byPath[files.Resolve(name)]; e.Entry != nil {
-			key = fmt.Appendf(key, "input %q %q %t %s %q\n", name, e.Path, e.Mode&0o100 != 0, e.SHA256, e.Target)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(a.Spec.Env)) {
-		if build.Reads(name) {
-			key = fmt.Appendf(key, "variable %q %q\n", name, a.Spec.Env[name])
-		}
-	}
+	whole := files.appendInputs(key(build.Script, files.paths), &build)
 	if err := files.budget.Err(); err != nil {
 		return nil, err
 	}
-	key = append(key, strings.Join(build.Layout, "\n")...)
-	return &workspace.SetupPlan{Environment: n.environmentOf(a, key), Script: build.Script, Paths: files.paths, Packages: build.Packages}, nil
+	setup := &workspace.SetupPlan{Environment: n.environmentOf(a, whole), Script: build.Script, Paths: files.paths, Packages: build.Packages}
+	if build.Packages {
+		setup.Dependencies = tree.Sum(key(build.Install, files.paths[:listed]))
+		if n.exec.root.Reuse(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), setup); setup.Base != "" {
+			setup.Script = build.ScriptFrom(setup.Base.Dir())
+		}
+	}
+	return setup, nil
+}
+
+// appendKey adds the entries at and below some paths to the key of an environment.
+func (f *setupFiles) appendKey(key []byte, paths []string) []byte {
+	for _, m := range f.manifests {
+		for _, e := range workspace.SetupEntries(m, paths) {
+			key = fmt.Appendf(key, "%c %q %t %s %q\n", e.Kind, e.Path, e.Mode&0o100 != 0, e.SHA256, e.Target)
+		}
+	}
+	return key
+}
+
+// appendInputs adds the files that the project's own packages are built from to the key of an environment.
+func (f *setupFiles) appendInputs(key []byte, build *recipe.Build) []byte {
+	for _, name := range build.Inputs {
+		if e := f.byPath[f.Resolve(name)]; e.Entry != nil {
+			key = fmt.Appendf(key, "input %q %q %t %s %q\n", name, e.Path, e.Mode&0o100 != 0, e.SHA256, e.Target)
+		}
+	}
+	return append(key, strings.Join(build.Layout, "\n")...)
+}
+
+// variablesKey encodes the variables that a build reads.
+func variablesKey(build *recipe.Build, env map[string]string) (key []byte) {
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if build.Reads(name) {
+			key = fmt.Appendf(key, "variable %q %q\n", name, env[name])
+		}
+	}
+	return key
 }
 
 func (n *Node) environmentOf(a *entropy.Assignment, key []byte) workspace.Environment {
@@ -153,7 +182,7 @@ func (n *Node) environmentOf(a *entropy.Assignment, key []byte) workspace.Enviro
 }
 
 // addAll adds the paths that a recipe and its build depend on.
-func (f *setupFiles) addAll(r *recipe.Recipe, build *recipe.Build, project workspace.Layer) error {
+func (f *setupFiles) addAll(r *recipe.Recipe, build *recipe.Build) error {
 	for _, p := range r.Required {
 		if !f.add(p, slices.Contains(r.Requirements, p)) {
 			return entropy.Errorf(entropy.CodeInvalid, "the setup needs %s, which is neither in the project nor an input", p)
@@ -165,12 +194,16 @@ func (f *setupFiles) addAll(r *recipe.Recipe, build *recipe.Build, project works
 	for _, pattern := range r.Patterns {
 		f.addMatches(pattern)
 	}
+	return f.budget.Err()
+}
+
+// addReplaced adds the job's inputs that replace files from which the project's packages are built.
+func (f *setupFiles) addReplaced(build *recipe.Build, project workspace.Layer) {
 	for _, name := range build.Inputs {
 		if e := f.byPath[name]; e.Entry != nil && e.Kind != tree.Dir && e.layer != project {
-			f.add(name, false) // the build must see the input that replaces the project's file
+			f.add(name, false)
 		}
 	}
-	return f.budget.Err()
 }
 
 // add adds a path, the targets of any symlinks along or below it, and the files that a requirements file includes.

@@ -40,7 +40,7 @@ var elsewhere = map[string]string{
 	"entropy repair":                        "TestRepair of persistence/journal",
 	"run --gpus 1 --pty":                    "TestRunAsIfItRanHere, which has a terminal",
 	"--setup environment.yml":               "TestJourneys, which has conda-forge in make soak",
-	"npm_s":                                 "the journey project-recipes, in make soak",
+	"--setup package-lock.json":             "the journey project-npm",
 	"Rscript install.R":                     "the journey project-recipes, in make soak",
 	"entropy forward $JOB":                  "TestRunAsIfItRanHere, which has a free port",
 	"--listen 0.0.0.0":                      "examples/two-hosts",

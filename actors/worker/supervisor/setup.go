@@ -108,6 +108,9 @@ func (r *run) setUp(c *entropy.Completion, log *workspace.Log) error {
 		r.notef(log, "%s", c.Message)
 		return errSetupFailed
 	}
+	if base := r.plan.Setup.Base; base != "" && !base.Use() {
+		return workerFault(errors.New("the environment's dependencies were evicted from the cache just before the job started"))
+	}
 	env, spec := r.plan.Setup.Environment, &r.item.Assignment.Spec
 	for !env.Use() {
 		turn, end := r.e.builds.begin(env, spec)

@@ -128,6 +128,11 @@ func (e Environment) Begin(ctx context.Context, p *Plan, uid, gid int) error {
 	if err := errors.Join(os.Mkdir(string(e), 0o700), os.MkdirAll(e.Source(), 0o755), os.Mkdir(e.Dir(), 0o755)); err != nil {
 		return err
 	}
+	if hash := p.Setup.Dependencies; hash != "" {
+		if err := os.WriteFile(e.dependenciesFile(hash), nil, 0o600); err != nil {
+			return err
+		}
+	}
 	for _, l := range p.Layers() {
 		m, err := l.Manifest()
 		if err == nil {

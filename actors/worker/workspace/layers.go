@@ -59,6 +59,10 @@ type SetupPlan struct {
 	Paths       []string    `json:"paths,omitempty"` // the files and directories of the layers that the script can see
 	// Packages means that the script installs packages of the project, and can therefore see all of the project's files.
 	Packages bool `json:"packages,omitempty"`
+	// Dependencies is a hash that is equal for environments that differ only in the project's own packages, or "".
+	Dependencies string `json:"dependencies,omitempty"`
+	// Base is the environment to whose dependencies this one links, or "".
+	Base Environment `json:"base,omitempty"`
 	// Problem explains why no worker can build the environment. If it is set, the job fails permanently.
 	Problem string `json:"problem,omitempty"`
 }
@@ -108,7 +112,7 @@ func (r *Root) InUse() (map[string]bool, error) {
 			return nil, err
 		}
 		if used[string(p.Project)], used[string(p.Inputs)] = true, true; p.Setup != nil {
-			used[string(p.Setup.Environment)] = true
+			used[string(p.Setup.Environment)], used[string(p.Setup.Base)] = true, true
 		}
 	}
 	return used, nil

@@ -1,7 +1,6 @@
 package recipe
 
 import (
-	"cmp"
 	_ "embed"
 	"encoding/json"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
@@ -39,8 +37,13 @@ type Build struct {
 	Inputs   []string // the files that building those packages depends on, if they exist
 	Layout   []string // files whose existence, but not content, affects the build
 
-	runsCode bool   // building some package runs the project's own code
-	metadata string // the text of the packages' metadata files
+	// Install is Script without the steps that depend on the Git commit. Builds that agree in it, and in the files that
+	// the recipe and Paths name, can share their dependencies; see [Build.ScriptFrom].
+	Install string
+
+	prepare  []string // the steps of Script before Install
+	runsCode bool     // building some package runs the project's own code
+	metadata string   // the text of the packages' metadata files
 }
 
 // Project gives a worker's view of a job's files.
@@ -59,7 +62,8 @@ func (r *Recipe) Build(files Project) (Build, error) {
 		return Build{}, err
 	}
 	b := Build{Paths: f.archives}
-	var steps, after, packages, copied, editable, metadata []string
+	var packages []ownPackage
+	var steps, after, copied, editable, metadata []string
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(f.outside))) {
 		steps = append(steps, note("the dependency "+name+" is outside the project; ship a directory that contains both"))
 	}
@@ -67,6 +71,7 @@ func (r *Recipe) Build(files Project) (Build, error) {
 		if b.Paths = append(b.Paths, path.Join(p.dir, pyprojectFile)); p.virtual || len(f.below(f.resolve(p.dir))) == 0 {
 			continue
 		}
+		b.Paths = append(b.Paths, path.Join(p.dir, "setup.py"), path.Join(p.dir, "setup.cfg"))
 		dir := f.resolve(p.dir)
 		inputs, declarative, data := f.declaredInputs(dir)
 		copiesData := data && (slices.Contains(f.copies, p.dir) || p.member && f.copiesMembers)
@@ -74,8 +79,8 @@ func (r *Recipe) Build(files Project) (Build, error) {
 			inputs = append(inputs, f.content(dir)...)
 		}
 		b.runsCode, metadata = b.runsCode || !declarative, append(metadata, f.metadata(dir))
-		packages, b.Inputs, b.Layout = append(packages, p.dir), append(b.Inputs, inputs...), append(b.Layout, f.layout(dir)...)
-		steps = append(steps, f.versionSteps(p.dir)...)
+		packages, b.Inputs, b.Layout = append(packages, r.ownPackage(f, p.dir)), append(b.Inputs, inputs...), append(b.Layout, f.layout(dir)...)
+		steps = append(steps, f.versionSteps(p.dir, r.Git)...)
 		// A regular install, which copies the code, is also safe if the setup lists the package's whole directory as a
 		// dependency. Any edit then causes a rebuild, so the installed copy cannot become stale.
 		if notEditable().MatchString(f.metadata(p.dir)) || slices.ContainsFunc(r.named, func(s string) bool { return strings.HasPrefix(p.dir+"/", s+"/") }) {
@@ -89,8 +94,7 @@ func (r *Recipe) Build(files Project) (Build, error) {
 	}
 	if b.Packages = len(packages) > 0; b.Packages {
 		steps = append(steps, "find . ! -type d -print0 > ../shipped", ": > ../began")
-		settings := map[string]any{"uv": r.kind == uvProject, "root": path.Dir(r.file), "editable": editable, "keep": r.named}
-		after = append(r.installSteps(copied), python+" "+shell.Words("-I", "-c", relocateProgram, asJSON(settings)))
+		after = r.finishSteps(f, packages, editable)
 	}
 	if r.kind == uvProject && (len(f.project) > 0 || !slices.ContainsFunc(f.packages, func(p localPackage) bool { return !p.virtual })) {
 		after = r.withUVRun(f, after)
@@ -100,7 +104,8 @@ func (r *Recipe) Build(files Project) (Build, error) {
 			after = append(after, writeStep("conda-meta/state", asJSON(map[string]any{"env_vars": v})))
 		}
 	}
-	b.Script = strings.Join(slices.Concat(steps, []string{r.Script}, after), " && ")
+	b.prepare, b.Install = steps, strings.Join(slices.Concat(r.installSteps(f, packages, copied), after), " && ")
+	b.Script = strings.Join(slices.Concat(steps, []string{b.Install}), " && ")
 	b.metadata = strings.Join(metadata, "")
 	if len(b.Script) > maxDocument {
 		f.files.File = r.file
@@ -110,7 +115,7 @@ func (r *Recipe) Build(files Project) (Build, error) {
 }
 
 func (r *Recipe) find(files Project) *finder {
-	f := &finder{files: &reader{files: files}, resolve: files.Resolve, project: files.List()}
+	f := &finder{files: &reader{files: files}, resolve: files.Resolve, project: files.List(), options: map[string]string{}, sources: map[string]bool{}}
 	for _, name := range f.project {
 		f.listSize += itemSteps + len(name)
 	}
@@ -123,28 +128,42 @@ func (r *Recipe) find(files Project) *finder {
 		f.addWorkspace(workspaceOf(f.files, dir))
 	case pipProject:
 		f.addPyproject(dir)
+	case npm:
+		f.addNPM(dir)
 	case command:
+	}
+	if r.Here && (r.kind == requirements || r.kind == conda) && (slices.Contains(r.named, pyprojectFile) || slices.Contains(r.named, "setup.py")) {
+		named := len(f.packages)
+		f.addPyproject(".")
+		f.implied = len(f.packages) > named
 	}
 	return f
 }
 
-// installSteps returns the shell commands that install the project's own packages, which the recipe's script leaves
-// out.
-func (r *Recipe) installSteps(copied []string) []string {
+// installSteps returns the shell commands that install everything: the recipe's script, and then the project's own
+// packages if it leaves them out.
+func (r *Recipe) installSteps(f *finder, packages []ownPackage, copied []string) []string {
 	dir := shell.Words("./" + path.Dir(r.file))
 	switch whole := slices.Contains(copied, path.Dir(r.file)); {
+	case len(packages) == 0:
+	case f.implied: // a separate step, because pip refuses a directory beside requirements with hashes
+		install := shell.Words("printf", `%s\n`, strings.Join(f.indexes, "\n")) + " > ../indexes.txt && " + pipInstall + "-r ../indexes.txt "
+		if !slices.Contains(copied, ".") {
+			install += "-e "
+		}
+		return []string{r.Script, install + "."}
 	case r.kind == uvProject:
 		if whole {
 			dir += " --no-editable"
 		}
 		// The locked dependencies are useful even if the project's own packages cannot be installed.
-		return []string{": > ../locked", "{ " + uv + "sync --frozen " + uvOptions + dir + " || : > ../unbuilt; }"}
+		return []string{r.Script, ": > ../locked", "{ " + uv + "sync --frozen " + uvOptions + dir + " || : > ../unbuilt; }"}
 	case r.kind == pipProject && whole:
-		return []string{pipInstall + dir}
+		return []string{r.Script, pipInstall + dir}
 	case r.kind == pipProject:
-		return []string{pipInstall + "-e " + dir}
+		return []string{r.Script, pipInstall + "-e " + dir}
 	}
-	return nil
+	return []string{r.Script}
 }
 
 // withUVRun adds two things to the build steps: a check that uv.lock is up to date, and the installation of uv_run.py.
@@ -161,21 +180,6 @@ func (r *Recipe) withUVRun(f *finder, steps []string) []string {
 		note("uv cannot confirm that uv.lock is up to date; the environment has the locked versions") + "; }; }"
 	install := python + ` -I "$ENTROPY_ENV_DIR/` + program + `" install ` + shell.Words(root, asJSON(members))
 	return slices.Concat([]string{check}, steps, []string{writeStep(program, uvRunProgram), install})
-}
-
-var versionFromGit = lazyregexp.New(`setuptools[_-]scm|use_scm_version|hatch-vcs|flit[_-]scm`)
-
-// versionSteps returns the steps that supply a version to a package that would otherwise get it from Git. They write a
-// PKG-INFO file, as in a source archive, because SETUPTOOLS_SCM_PRETEND_VERSION would also affect the dependencies.
-func (f *finder) versionSteps(dir string) []string {
-	text, info, p := f.metadata(dir), path.Join(dir, "PKG-INFO"), f.files.pyproject(dir).Project
-	if !versionFromGit().MatchString(text) || strings.Contains(strings.ReplaceAll(text, "-", "_"), "fallback_version") ||
-		f.files.exists(info) || f.files.exists(path.Join(dir, ".git/HEAD")) || p.Name != "" && !slices.Contains(p.Dynamic, "version") {
-		return nil
-	}
-	write := shell.Words("printf", `Metadata-Version: 2.1\nName: %s\nVersion: 0.0.0\n`, cmp.Or(p.Name, "unknown")) + " > " + shell.Words(info)
-	return []string{`{ [ -n "$SETUPTOOLS_SCM_PRETEND_VERSION" ] || { ` + write + " && " +
-		note("the package "+cmp.Or(p.Name, dir)+" gets the version 0.0.0, because .git is not shipped") + "; }; }"}
 }
 
 func note(text string) string { return shell.Words("printf", `[entropy: %s]\n`, text) }

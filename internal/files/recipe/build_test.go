@@ -29,6 +29,9 @@ func TestContentSelectsTheRecipe(t *testing.T) {
 		{"env.yml", "dependencies: [a", "cannot read"},
 		{"config.yml", "rate: 1", "neither a command nor a known file"},
 		{"poetry.lock", "[[package]]\nname = 'a'", "neither a command nor a known file"},
+		{"web/package-lock.json", `{"dependencies": []}`, "<node -e"},
+		{"setup.py", "#!/usr/bin/env python\nsetup()", "-m venv"},
+		{"./setup.py", "#!/usr/bin/env python\nsetup()", "<./setup.py>"},
 		{"./install", "make\n", "<./install>"},
 		{"./install.sh", "#!/bin/sh\n./configure\n", "<./install.sh>"},
 	} {
@@ -118,6 +121,25 @@ func TestACopyBecomesEditableOnlyIfEquivalent(t *testing.T) {
 		rebuilds := strings.Join(slices.DeleteFunc(b.Inputs, func(name string) bool { return name != "dep/m.py" && name != "main.py" }), " ")
 		if editable := strings.Contains(b.Script, `"editable":["dep"]`); err != nil || rebuilds != c.rebuilds || editable != (rebuilds == "") {
 			t.Errorf("%+v: rebuilds after %q, editable is %t, error %v", c, rebuilds, editable, err)
+		}
+	}
+}
+
+func TestHereAddsTheOwnPackage(t *testing.T) {
+	for _, c := range []struct {
+		here, want              bool
+		requirements, pyproject string
+	}{
+		{true, true, "numpy", "[build-system]"},
+		{false, false, "numpy", "[build-system]"},
+		{true, false, ".[gpu]", "[build-system]"},
+		{true, false, "numpy", "[tool.ruff]"},
+	} {
+		p := project{"requirements.txt": c.requirements, pyprojectFile: c.pyproject}
+		r, _ := For(&entropy.Setup{Command: "requirements.txt", Files: []string{pyprojectFile}}, p)
+		r.Here = c.here
+		if got := strings.Contains(mustBuild(t, &r, p).Script, " -e . "); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }

@@ -32,6 +32,14 @@ type finder struct {
 
 	copies        []string // the paths that the recipe installs as non-editable
 	copiesMembers bool     // a source in the uv workspace has editable = false
+
+	indexes []string          // the lines of requirements files that tell pip where to find packages
+	options map[string]string // the options that follow a path in a requirements file
+	implied bool              // the recipe installs the project's root package, although its file does not name it
+
+	workspace      string          // the root of the uv workspace
+	sources        map[string]bool // the packages for which uv has a source, by normalName
+	uvChoosesTools bool            // uv has settings for the tools that build packages
 }
 
 // scan returns the project's files for one search through their names, or nil if the budget is spent.
@@ -61,6 +69,8 @@ func (f *finder) add(base, name string) string {
 // localRequirement matches a requirement that may be a path. Its groups are the option and the path.
 var localRequirement = lazyregexp.New(`^(?:(-e|--editable|-f|--find-links)[ =]*)?(?:[\w.-]+(?:\[.*?\])? *@ *)?["']?(?:file:)?([^-"'\[;#][^"'\[;#]*)`)
 
+var indexOption = lazyregexp.New(`^(-[if]|--((extra-)?index-url|no-index|find-links|trusted-host|pre|(no|only)-binary))`)
+
 // addRequirements adds the paths in the lines of a requirements file. pip resolves them in its working directory, cwd.
 func (f *finder) addRequirements(file, cwd string, lines iter.Seq[string]) {
 	f.visited = append(f.visited, file)
@@ -73,8 +83,11 @@ func (f *finder) addRequirements(file, cwd string, lines iter.Seq[string]) {
 				f.addRequirements(included, cwd, requirementLines(f.files.text(included)))
 			}
 		}
-		line, _, _ = strings.Cut(line, " --")
-		m := localRequirement().FindStringSubmatch(line)
+		if indexOption().MatchString(line) {
+			f.indexes = append(f.indexes, line)
+		}
+		start, _, _ := strings.Cut(line, " --")
+		m := localRequirement().FindStringSubmatch(start)
 		if m == nil {
 			continue
 		}
@@ -83,7 +96,7 @@ func (f *finder) addRequirements(file, cwd string, lines iter.Seq[string]) {
 			f.addLinks(cwd, name)
 			f.addLinks(path.Dir(file), name)
 		case m[1] != "" || strings.HasPrefix(name, ".") || strings.Contains(name, "/") || path.Ext(name) == ".whl":
-			f.add(cwd, name)
+			f.options[f.add(cwd, name)] = line[len(start):]
 			if m[1] == "" {
 				f.copies = f.files.appendPath(f.copies, cwd, name)
 			}
@@ -103,6 +116,8 @@ func (f *finder) addLinks(base, name string) {
 
 // addWorkspace adds a uv project, the members of its workspace and their path dependencies.
 func (f *finder) addWorkspace(root string) {
+	f.workspace = root
+	f.uvChoosesTools = uvBuildSetting().MatchString(f.files.text(path.Join(root, pyprojectFile)) + f.files.text(path.Join(root, "uv.toml")))
 	f.addUV(".", root)
 	workspace := f.files.pyproject(root)
 	for _, name := range f.scan() {
@@ -150,6 +165,7 @@ func (f *finder) addUV(base, name string) {
 	}
 	sources := f.files.pyproject(dir).Tool.UV.Sources
 	for _, dependency := range slices.Sorted(maps.Keys(sources)) {
+		f.sources[normalName(dependency)] = true
 		alternatives, _ := sources[dependency].([]any)
 		for _, source := range append(alternatives, sources[dependency]) {
 			table, _ := source.(map[string]any)

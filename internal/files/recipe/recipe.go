@@ -21,6 +21,10 @@ type Recipe struct {
 	// Requirements are files that may include others with -r or -c; see [Budget.Included].
 	Requirements []string
 
+	// Git and Here describe the job, for [Recipe.Build].
+	Git  string // see [entropy.Tree.Git]
+	Here bool   // see [entropy.Setup.Files]
+
 	kind  kind
 	named []string // see [entropy.Setup.Files]
 	file  string   // the dependency file, unless kind is command
@@ -82,6 +86,8 @@ func choose(setup *entropy.Setup, files *reader) (r Recipe, err error) {
 		if ext := path.Ext(r.file); ext != ".yml" && ext != ".yaml" { // conda selects the file format by its extension
 			r.Script = shell.Words("cp", "./"+r.file, "./"+r.file+".yml") + " && " + r.Script + ".yml"
 		}
+	case npm:
+		r.useNPM(dir)
 	case uvProject:
 		r.Script, r.Required = uvScript+shell.Words("./"+dir), append(r.Required, path.Join(dir, pyprojectFile))
 		r.Optional = []string{path.Join(dir, ".python-version"), path.Join(dir, "uv.toml")}

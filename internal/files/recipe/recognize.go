@@ -21,7 +21,8 @@ const (
 	requirements
 	conda
 	uvProject
-	pipProject // a pyproject.toml that does not appear to use uv
+	pipProject // a pyproject.toml that does not appear to use uv, or a setup.py
+	npm
 )
 
 const (
@@ -46,9 +47,11 @@ func recognize(text string, files *reader) (kind, error) {
 	raw, found := files.read(file)
 	content := decode(raw)
 	switch base := path.Base(file); {
+	case text == "setup.py" && (found || files.files == nil): // a shell runs ./setup.py, but does not find it by this name
+		return pipProject, nil
 	case !found && !data, !usual && strings.HasPrefix(content, "#!"):
 		return command, nil
-	case !found || base == lockFile:
+	case !found || base == lockFile || kindByName(file) == npm:
 		return kindByName(file), nil
 	case base == pyprojectFile:
 		return recognizePyproject(file, files)
@@ -68,7 +71,7 @@ func recognize(text string, files *reader) (kind, error) {
 		return command, entropy.Errorf(entropy.CodeInvalid, "cannot read the setup %s: %v", file, err)
 	}
 	return command, entropy.Errorf(entropy.CodeInvalid, "the setup %s is neither a command nor a known file: "+
-		"use a pip requirements file, uv.lock, pyproject.toml, a conda environment with dependencies, or a command that installs from it", file)
+		"use a pip requirements file, uv.lock, pyproject.toml, package.json, a conda environment with dependencies, or a command that installs from it", file)
 }
 
 func kindByName(file string) kind {
@@ -77,6 +80,8 @@ func kindByName(file string) kind {
 		return uvProject
 	case base == pyprojectFile:
 		return pipProject
+	case base == npmFile, base == npmLockFile:
+		return npm
 	case path.Ext(base) == ".yml", path.Ext(base) == ".yaml":
 		return conda
 	}
@@ -152,9 +157,7 @@ func (c condaFile) pip() (lines []string) {
 
 // pyproject is the part of a pyproject.toml that recipes need.
 type pyproject struct {
-	Build *struct {
-		Backend string `toml:"build-backend"`
-	} `toml:"build-system"`
+	Build   *buildSystem `toml:"build-system"`
 	Project struct {
 		Name                  string
 		Dependencies, Dynamic []string

@@ -1,6 +1,6 @@
 """Points an environment's editable installs at the project of whichever job uses it.
 
-It runs at the end of a build, in the build's copy of the project, with the environment's Python, which may be as old as 3.6."""
+reuse.py calls it at the end of a build, in the build's copy of the project. Python may be as old as 3.6."""
 
 import json
 import os
@@ -15,6 +15,8 @@ from urllib.parse import unquote, urlsplit
 SOURCE = Path.cwd()
 SITE = Path(sysconfig.get_path("purelib"))
 PROJECT = f'__import__("os").environ.get("ENTROPY_PROJECT_DIR", {str(SOURCE)!a})'
+ACTIVATION = "etc/entropy/activate.sh"
+HOOK = "_entropy_editable.py", "_entropy_editable.pth"
 INTERMEDIATE = {"build", "target", "node_modules", ".eggs"}
 NEVER_COPIED = {"__pycache__", ".git"}
 # The import hook of setuptools comes last, so any directory with a package's name would hide it. None hides a copy.
@@ -46,8 +48,12 @@ def make_editable(packages: "set[Path]", uv: bool) -> None:
             if subprocess.call([*pip, "--no-deps", "--force-reinstall", "-e", str(directory)]):
                 sys.exit(f"cannot install {directory.relative_to(SOURCE)} as editable; to install a copy, name it with --setup-file")
     if names:
-        (SITE / "_entropy_editable.py").write_text(PRECEDENCE.format(names=names))
-        (SITE / "_entropy_editable.pth").write_text("import _entropy_editable\n")
+        give_precedence(SITE, names)
+
+
+def give_precedence(site: Path, names: "list[str]") -> None:
+    (site / HOOK[0]).write_text(PRECEDENCE.format(names=names))
+    (site / HOOK[1]).write_text("import _entropy_editable\n")
 
 
 def relocate(file: Path) -> None:
@@ -71,12 +77,12 @@ def marked(step: str) -> int:
     return Path("..", step).stat().st_mtime_ns
 
 
-def sort_out(keep: "set[Path]") -> "list[str]":
+def sort_out(env: Path, site: Path, keep: "set[Path]") -> "list[str]":
     """Removes the build's copy of the code. Returns the commands that give a job the files that the build has generated."""
     began = marked("began")
     failed = range(marked("locked") + 1, marked("unbuilt") + 1) if Path("../unbuilt").exists() else range(0)
     shipped = {Path(os.fsdecode(name)) for name in Path("../shipped").read_bytes().split(b"\0") if name}
-    eggs = any(SITE.glob("*.egg-link"))  # these installs keep their metadata and scripts in the project
+    eggs = any(site.glob("*.egg-link"))  # these installs keep their metadata and scripts in the project
     commands = [f"rm -f {in_job(file)} || exit" for file in sorted(shipped) if not failed and not os.path.lexists(file)]
     for directory, _, names in os.walk(".", topdown=False):
         for file in (Path(directory, name) for name in sorted(names)):
@@ -86,33 +92,25 @@ def sort_out(keep: "set[Path]") -> "list[str]":
                 to, built = in_job(file), shlex.quote(str(SOURCE / file))
                 copy = f"mkdir -p {in_job(file.parent)} && rm -f {to} && cp -R {built} {to} && chmod -R u+w {to}"
                 commands.append(f"cmp -s {built} {to} 2>/dev/null || {{ {copy}; }} || exit")
-            elif not keep & {file, *file.parents} and not (eggs and Path(sys.prefix, "bin", file.name).exists()):
+            elif not keep & {file, *file.parents} and not (eggs and Path(env, "bin", file.name).exists()):
                 file.unlink()
         if directory != "." and not os.listdir(directory):
             os.rmdir(directory)
     return commands
 
 
-def main() -> None:
-    settings = json.loads(sys.argv[1])
-    packages = [(SOURCE / p).resolve() for p in settings["editable"] or ()]
-    os.chdir(settings["root"])  # for uv's settings
-    make_editable(set(packages), settings["uv"])
-    os.chdir(SOURCE)
+def finish(env: Path, site: Path, keep: "set[Path]") -> None:
+    """Relocates an environment, and writes its activation script."""
     commands = []
     if Path("../unbuilt").exists():
         commands.append(
             'echo "[entropy: uv could not build the packages of the project, so they are not installed; '
             'the job that built the environment has the error, and a change to pyproject.toml builds it again]"'
         )
-    for file in [*SITE.glob("*.pth"), *SITE.glob("*.py")]:
+    for file in [*site.glob("*.pth"), *site.glob("*.py")]:
         relocate(file)
-    commands += sort_out({Path(p) for p in settings["keep"] or ()})
+    commands += sort_out(env, site, keep)
     if commands:
-        script = Path(sys.prefix, "etc/entropy/activate.sh")
+        script = env / ACTIVATION
         script.parent.mkdir(parents=True, exist_ok=True)
         script.write_text("\n".join(commands) + "\n", "utf-8", "surrogateescape")
-
-
-if __name__ == "__main__":
-    main()

@@ -56,7 +56,7 @@ var options = []option{
 		"`CHOICE` for links that point outside the project: ship (upload the target), keep (workers have the path), or "+
 			"PATH=CHOICE for one link (repeatable)"),
 	parsed("setup", func(f *Flags) any { return &f.setup }, takeSetup,
-		"build the job's environment once per worker from a pip, uv or conda file or pyproject.toml, or with a shell "+
+		"build the job's environment once per worker from a pip, uv, conda or npm file or pyproject.toml, or with a shell "+
 			"`COMMAND` that installs into $ENTROPY_ENV_DIR"),
 	parsed("setup-file", func(f *Flags) any { return &f.setupFiles }, nil,
 		"also give the setup the project's file or directory `PATH`, and rebuild when it changes (repeatable)"),
