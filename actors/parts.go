@@ -66,7 +66,7 @@ func (s *System) newParts() (p parts) {
 	p.mailService = mail.New(mail.Config{Ends: p.ends, TakenOver: s.cfg.TakenOver, Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
 		Events: s.treeJournal.JobEvents, Disk: p.disk, Unfinished: s.trees.unfinished})
 	p.accounts = &accounts.Registry{Journal: cfg.Journal, Policy: s.policy.Load, Now: cfg.Now, FindJob: s.jobs.Find, UsersAdded: cfg.UsersAdded}
-	p.resultService = results.New(s.jobs, cfg.Store)
+	p.resultService = results.New(s.jobs, cfg.Store, results.Cluster{Records: s, User: cfg.User, Worker: s.registry.Info, Now: cfg.Now})
 	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service
 	p.diskService, p.contentService, p.checkpointService = p.disk.Service, p.content.Service, p.checkpoints.Service
 	return p

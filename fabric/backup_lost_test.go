@@ -29,6 +29,12 @@ func (m *model) startJob(id entropy.JobID, spec entropy.JobSpec) (a entropy.Assi
 	r, err := m.control.Service().Submit(ctx, []entropy.Submission{{ID: id, Spec: spec}})
 	m.must(err)
 	m.must(r[0].Err())
+	return m.startAttempt(id)
+}
+
+// startAttempt starts the next attempt of a job, acting as its worker.
+func (m *model) startAttempt(id entropy.JobID) (a entropy.Assignment) {
+	ctx := m.t.Context()
 	await.Until(m.t, "the job is assigned", func() bool {
 		m.claims++
 		r, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 1})
@@ -38,7 +44,7 @@ func (m *model) startJob(id entropy.JobID, spec entropy.JobSpec) (a entropy.Assi
 		}
 		return a.JobID == id
 	})
-	_, err = m.worker.Ack(ctx, entropy.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: id, AssignmentID: a.AssignmentID}}})
+	_, err := m.worker.Ack(ctx, entropy.AckRequest{Incarnation: m.incarnation, Items: []entropy.Held{{JobID: id, AssignmentID: a.AssignmentID}}})
 	m.must(err)
 	return a
 }

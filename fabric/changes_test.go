@@ -10,18 +10,19 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/project"
 )
 
 // deliverChanges runs a job in a project. As its worker, it reports changes whose only valid entry is the file "result".
-func (m *model) deliverChanges(id entropy.JobID) {
+func (m *model) deliverChanges(id entropy.JobID, outcome entropy.Outcome, reason entropy.Reason) {
 	ctx, dir, text := m.t.Context(), m.t.TempDir(), "result of "+string(id)
 	m.must(os.WriteFile(dir+"/code", nil, 0o644))
 	p, _, err := project.Upload(ctx, m.control.Service(), dir, project.Options{})
 	m.must(err)
 	a := m.startJob(id, entropy.JobSpec{Project: p})
-	c := entropy.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: entropy.OutcomeSucceeded, FilesFollow: true}
+	c := entropy.Completion{JobID: id, AssignmentID: a.AssignmentID, Outcome: outcome, Reason: reason, FilesFollow: true}
 	complete := func() {
 		r, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
 		if err != nil || r[0].Verdict != entropy.VerdictAccepted || r[0].AwaitsFiles != c.FilesFollow {
@@ -34,13 +35,19 @@ func (m *model) deliverChanges(id entropy.JobID) {
 		return entropy.Input{Path: name, SHA256: sumOf(text), Size: int64(len(text))}
 	}
 	m.must(tree.AddInputsWithin(&manifest, []entropy.Input{file("result"), file(".git/hooks/pre-commit"), file(".GIT/config")}))
-	for _, blob := range []string{text, string(manifest.Encode())} {
+	var state shipped.State
+	for _, e := range manifest.Entries {
+		state.Entries = append(state.Entries, shipped.FromTree(&e, manifest.Blobs))
+	}
+	list, history, err := state.EncodeTree()
+	m.must(err)
+	for _, blob := range []string{text, string(history), string(list)} {
 		u := entropy.ArtifactUpload{JobID: id, AssignmentID: a.AssignmentID, SHA256: sumOf(blob), Size: int64(len(blob)), Changes: 1}
 		_, err := m.worker.StageArtifact(ctx, u, strings.NewReader(blob))
 		m.must(err)
 		c.Blobs = append(c.Blobs, entropy.Artifact{SHA256: u.SHA256, Size: u.Size})
 	}
-	c.FilesFollow, c.Delivery = false, &entropy.FileDelivery{Changes: &entropy.Tree{SHA256: c.Blobs[1].SHA256}}
+	c.FilesFollow, c.Delivery = false, &entropy.FileDelivery{Changes: &entropy.Tree{SHA256: c.Blobs[2].SHA256}}
 	complete()
 	complete()
 }
@@ -62,8 +69,8 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(after)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(after)))
 	}
-	m.deliverChanges("kept")
-	m.deliverChanges("deleted")
+	m.deliverChanges("kept", entropy.OutcomeSucceeded, "")
+	m.deliverChanges("deleted", entropy.OutcomeSucceeded, "")
 	m.wantMissing(false)
 	m.wantMissing(false, m.lose(blob("kept"))...)
 	m.wantMissing(true)
@@ -79,4 +86,22 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 	m.wantMissing(false)
 	expire(31 * oneDay)
 	want("kept", false)
+}
+
+func TestChangesOfDroppedAttemptsExpire(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	m, ctx := newModel(t, 1, t.TempDir(), t.TempDir()), t.Context()
+	m.deliverChanges("long", entropy.OutcomeStopped, entropy.ReasonEvacuate)
+	for range entropy.MaxAttemptsKept {
+		c := entropy.Completion{JobID: "long", AssignmentID: m.startAttempt("long").AssignmentID, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonEvacuate}
+		_, err := m.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: m.incarnation, Items: []entropy.Completion{c}})
+		m.must(err)
+	}
+	for _, age := range []time.Duration{29 * oneDay, 31 * oneDay} {
+		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(age)))
+		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(age)))
+		if stored := fabric.StoreOf(m.control).Has(sumOf("result of long")); stored != (age < 30*oneDay) {
+			t.Errorf("after %v: stored is %t", age, stored)
+		}
+	}
 }

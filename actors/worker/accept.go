@@ -130,7 +130,7 @@ func (s *session) take(as []entropy.Assignment) {
 	fit, gone := s.n.fit(), false
 	for i := range as {
 		a := &as[i]
-		if followsPredecessors(&a.Spec) {
+		if followsPredecessors(a) {
 			own := *a
 			s.work.Go(func() { s.takeLikePredecessors(own) })
 			continue

@@ -71,13 +71,14 @@ func (n *Node) chooseDirectory(a *entropy.Assignment) error {
 	return nil
 }
 
-// followsPredecessors reports whether a batch job's working directory depends on where earlier jobs or attempts ran.
+// followsPredecessors reports whether a job's working directory depends on where earlier jobs or attempts ran.
 // That is the case if the job continues their work, and may run either in the submitter's directory or in a copy of it.
-func followsPredecessors(spec *entropy.JobSpec) bool {
-	return shipped.Is(spec) && !spec.Batch.Copy && len(shipped.Dependencies(spec)) > 0
+func followsPredecessors(a *entropy.Assignment) bool {
+	p := dirid.Placement(&a.Spec)
+	return p != nil && !p.Copy && a.Spec.Project != nil && shipped.HasPredecessors(a)
 }
 
-// takeLikePredecessors takes a batch job that continues the work of earlier jobs or attempts. It runs the job where
+// takeLikePredecessors takes a job that continues the work of earlier jobs or attempts. It runs the job where
 // they left their files: in the submitter's directory, or in a copy of it.
 func (s *session) takeLikePredecessors(a entropy.Assignment) {
 	ctx, cancel := context.WithTimeout(s.ctx, acceptBudget(&a))
@@ -89,9 +90,15 @@ func (s *session) takeLikePredecessors(a entropy.Assignment) {
 		return
 	}
 	start = cmp.Or(start, new(shipped.Start))
-	a.Spec.Batch, a.AckTimeout = new(*a.Spec.Batch), a.AckTimeout/2
-	b := a.Spec.Batch
-	if b.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.checkDirectory(&b.Dir, "", &a) != nil; !b.Copy {
+	p := *dirid.Placement(&a.Spec)
+	p.Copy = start.InCopy || start.Problem != "" || !start.InPlace && s.n.checkDirectory(&p.Dir, "", &a) != nil
+	if a.Spec.Here != nil {
+		a.Spec.Here = &p
+	} else {
+		a.Spec.Batch = new(*a.Spec.Batch)
+		a.Spec.Batch.Copy = p.Copy
+	}
+	if a.AckTimeout /= 2; !p.Copy {
 		a.Spec.Project = nil
 	}
 	s.take([]entropy.Assignment{a})

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -30,6 +31,7 @@ const maxEarly = 16 << 20
 
 // stageEarly uploads a canceled job's artifacts up to maxEarly, because clients may read those as soon as the job has
 // ended. It returns the ones that it stored. The others follow the completion, which is also when errors are handled.
+// A batch job's directory is useful only as a whole, so it comes with the completion or follows entirely.
 func (s *session) stageEarly(r *result) []entropy.Artifact {
 	if !s.reg.FilesFollow || r.reuploads > 0 || r.exit.Completion.Message == stoppedInUpload {
 		return nil
@@ -42,7 +44,8 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 			x.Files, c.Artifacts, room = append(x.Files, r.exit.Files[i]), append(c.Artifacts, a), room-a.Size
 		}
 	}
-	if len(s.hashArtifacts(x)) > 0 {
+	whole := shipped.Saved(&r.exit.Completion)
+	if whole && len(x.Files) < len(r.exit.Files) || len(s.hashArtifacts(x)) > 0 {
 		return nil
 	}
 	lost, finished := s.stageHashed(part)
@@ -50,7 +53,7 @@ func (s *session) stageEarly(r *result) []entropy.Artifact {
 	for i := range lost {
 		unstored[c.Artifacts[i].SHA256] = true
 	}
-	return slices.DeleteFunc(c.Artifacts, func(a entropy.Artifact) bool { return !finished || unstored[a.SHA256] })
+	return slices.DeleteFunc(c.Artifacts, func(a entropy.Artifact) bool { return !finished || whole && len(lost) > 0 || unstored[a.SHA256] })
 }
 
 // announceFiles changes a result's completion to tell the control plane whether files follow.
@@ -136,7 +139,11 @@ func (s *session) stageChanges(r *result, c *entropy.Completion) error {
 	if err != nil {
 		return err
 	}
-	c.Delivery.Changes, err = list.Upload(s.ctx, dir.Scratch(), func(b tree.Blob, content io.ReaderAt, total int64) error {
+	start, err := undeclared.Inherited(dir)
+	if err != nil {
+		return err
+	}
+	c.Delivery.Changes, err = list.Upload(s.ctx, dir.Scratch(), start, func(b tree.Blob, content io.ReaderAt, total int64) error {
 		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: b.SHA256, Size: b.Size, Changes: total}
 		if done, err := s.stageContent(u, "the project's changes", content); !done {
 			return cmp.Or(err, errInterrupted)

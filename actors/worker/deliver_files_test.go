@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/project"
@@ -28,12 +32,38 @@ func (f *fabric) awaitFiles(t testing.TB, a *attempt) *entropy.Attempt {
 
 // runIn runs a script in a project until it ends, with the command "exit N" or by "cancel".
 func (f *fabric) runIn(t *testing.T, id, dir, text, end string, artifacts ...string) *attempt {
+	return f.runWith(t, id, dir, text, end, func(spec *entropy.JobSpec) { spec.Artifacts = artifacts })
+}
+
+// inCopyOf makes a job a --here job that runs in a copy of dir, which includes the ignored files that were fetched.
+func (f *fabric) inCopyOf(dir string, after ...entropy.JobID) func(*entropy.JobSpec) {
+	return func(spec *entropy.JobSpec) {
+		staged := f.t.TempDir()
+		fetched, _ := changes.Fetched(dir)
+		for name, text := range f.contents(dir) {
+			if name != ".gitignore" && !strings.HasPrefix(name, "job-") && (!strings.HasPrefix(name, "ignored") || slices.Contains(fetched, name)) {
+				f.must(os.MkdirAll(filepath.Dir(staged+"/"+name), 0o755))
+				f.must(os.WriteFile(staged+"/"+name, []byte(text), 0o644))
+			}
+		}
+		var err error
+		spec.Project, _, err = project.Upload(f.t.Context(), f.sys, staged, project.Options{})
+		f.must(err)
+		spec.Here = &entropy.Here{Dir: entropy.Directory{Path: dir}, Copy: true}
+		for _, id := range after {
+			spec.After = append(spec.After, entropy.Dependency{Job: id, On: entropy.OnEnd})
+		}
+	}
+}
+
+// runWith is like runIn, with a function that changes the job's spec.
+func (f *fabric) runWith(t *testing.T, id, dir, text, end string, edit func(*entropy.JobSpec)) *attempt {
 	ready := filepath.Join(t.TempDir(), "ready")
 	spec := script(text + strings.Replace(end, "cancel", "touch "+ready+" || echo ready; exec sleep 1000", 1)) // a job account cannot reach the file
 	var err error
 	spec.Project, _, err = project.Upload(t.Context(), f.sys, dir, project.Options{})
 	f.must(err)
-	spec.Artifacts, spec.Retry.MaxAttempts = artifacts, 1
+	edit(&spec)
 	a := f.submit(id, spec)
 	if end == "cancel" {
 		await.Until(t, "the job has written its files", func() (printed bool) {
@@ -69,6 +99,46 @@ func TestFilesFollowAcrossRestarts(t *testing.T) {
 	}
 	if paths, _, err := project.Fetch(t.Context(), f.sys, a.job, dir); err != nil || !slices.Equal(paths, []string{"log", "model"}) {
 		t.Error(paths, err)
+	}
+}
+
+// A canceled job ends while nothing can be uploaded, and its dependent starts only when the files have arrived.
+func TestDependentsWaitForFilesInTransit(t *testing.T) {
+	testenv.Integration(t)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	for _, kind := range []string{"here", "batch"} {
+		t.Run(kind, func(t *testing.T) {
+			f, dir := newFabric(t), t.TempDir()
+			f.must(os.WriteFile(dir+"/code", nil, 0o644))
+			f.fault = always("stage", refused)
+			f.startNode(Config{Exec: true})
+			place := func(after ...entropy.JobID) func(*entropy.JobSpec) {
+				return func(spec *entropy.JobSpec) {
+					if f.inCopyOf(dir, after...)(spec); kind == "batch" {
+						spec.Batch, spec.Here = &entropy.Batch{Dir: spec.Here.Dir, Copy: true, Output: "out"}, nil
+						text := []byte("#!/bin/sh\n" + spec.Command[2])
+						spec.Command, spec.Inputs = []string{"./job"}, []entropy.Input{{Path: "job", SHA256: f.putBlob(text), Size: int64(len(text)), Mode: 0o755}}
+						for i := range spec.After {
+							spec.After[i].Into = slurm.ResultDir(i, false)
+						}
+					}
+				}
+			}
+			a := f.runWith(t, "a", dir, "rm code; head -c 20000000 /dev/zero >model; echo 1 >log; ", "cancel", place())
+			if j := f.job(a); j.State != entropy.Canceled || !j.AwaitsFiles(a.id) {
+				t.Fatalf("%+v", j)
+			}
+			spec := script("test -s model -a -s log -a ! -e code")
+			if place("a")(&spec); kind == "here" {
+				spec.Here.Copy = false // the worker shares the directory, but must follow the dependency into a copy
+			}
+			b := f.submitEdited("b", spec, func(a *entropy.Assignment) { a.AckTimeout = entropy.Duration(time.Hour) })
+			if f.awaitDone(t, b); b.refusal == nil || !b.refusal.Transient || !slurm.IsTransitWait(b.refusal.Message) {
+				t.Fatalf("refusal %+v, completion %+v", b.refusal, b.completion)
+			}
+			f.do(func() { f.fault = nil })
+			f.awaitState(t, b, entropy.Succeeded)
+		})
 	}
 }
 
@@ -143,10 +213,12 @@ func (f *fabric) contents(dir string) map[string]string {
 type projectRun struct {
 	id         entropy.JobID
 	saw, wrote map[string]string
+	failed     bool
 }
 
 // fetch checks that the job's versions arrive, that no edit that the job did not see is replaced, and that a note
-// names each file that is replaced or set aside.
+// names each file that is replaced or set aside. A replaced version must be recoverable as the notes say, unless it is an
+// edit that a successful job started from.
 func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
 	before := f.contents(dir)
 	_, notes, err := project.Fetch(t.Context(), f.sys, r.id, dir)
@@ -156,9 +228,12 @@ func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
 		return slices.ContainsFunc(notes, func(n string) bool { return strings.HasPrefix(n, prefix) && strings.Contains(n, name) })
 	}
 	for name, old := range before {
-		unseen := strings.HasPrefix(old, "edit") && (r.saw[name] != old || strings.HasPrefix(name, "ignored"))
+		unseen := strings.HasPrefix(old, "edit") && r.saw[name] != old
 		if after[name] != old && (unseen || !noted("replaced", name)) {
 			t.Fatalf("fetching %s replaced %q in %s; notes: %q", r.id, old, name, notes)
+		}
+		if after[name] != old && (r.failed || !strings.HasPrefix(old, "edit")) && !f.recoverable(dir, name, old, notes) {
+			t.Fatalf("fetching %s lost %q in %s; notes: %q", r.id, old, name, notes)
 		}
 	}
 	for name, version := range r.wrote {
@@ -166,11 +241,29 @@ func (r *projectRun) fetch(t *testing.T, f *fabric, dir string) {
 		for other, text := range after {
 			aside = aside || text == version && strings.HasSuffix(other, ".files/"+name) && noted("warning", other)
 		}
-		unedited := before[name] == r.saw[name] && !strings.HasPrefix(name, "ignored")
+		unedited := before[name] == r.saw[name]
 		if after[name] != version && (unedited || !aside) {
 			t.Fatalf("%s of %s did not arrive: %q; notes: %q", name, r.id, after, notes)
 		}
 	}
+}
+
+// recoverable reports whether a version of a file is at a path, or in a job, that the notes name.
+func (f *fabric) recoverable(dir, name, version string, notes []string) bool {
+	said := strings.Join(notes, "\n")
+	for other, text := range f.contents(dir) {
+		if text == version && strings.HasSuffix(other, ".files/"+name) && strings.Contains(said, other) {
+			return true
+		}
+	}
+	step, _ := strconv.Atoi(strings.TrimPrefix(version, "job-"))
+	j, err := f.sys.Job(f.t.Context(), entropy.JobID(fmt.Sprint("j", step)))
+	if err != nil || !strings.Contains(said, "entropy fetch "+shipped.Name(j)+" -O") {
+		return false
+	}
+	dir = f.t.TempDir()
+	_, _, err = project.Fetch(f.t.Context(), f.sys, j.ID, dir)
+	return err == nil && f.contents(dir)[name] == version
 }
 
 func TestNoVersionIsLost(t *testing.T) {
@@ -181,6 +274,7 @@ func TestNoVersionIsLost(t *testing.T) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			f, dir, random := newFabric(t), t.TempDir(), rand.New(rand.NewPCG(seed, 0))
 			f.must(os.WriteFile(dir+"/.gitignore", []byte("ignored\n"), 0o644))
+			f.must(os.WriteFile(dir+"/code", nil, 0o644))
 			f.startNode(Config{Exec: true})
 			var runs []*projectRun
 			for step := range 80 {
@@ -197,7 +291,16 @@ func TestNoVersionIsLost(t *testing.T) {
 						r.wrote[names[i]] = fmt.Sprintf("job-%03d", step) // as long as an edit, so that the size shows no change
 						text += "printf " + r.wrote[names[i]] + " >" + names[i] + "; "
 					}
-					r.id = f.runIn(t, fmt.Sprint("j", step), dir, text, []string{"exit 0", "exit 1", "cancel"}[random.IntN(3)]).job
+					end, edit := []string{"exit 0", "exit 1", "cancel"}[random.IntN(3)], func(*entropy.JobSpec) {}
+					var fetched []string
+					if random.Uint64N(3) < seed { // from no --here jobs to only those
+						edit = f.inCopyOf(dir)
+						fetched, _ = changes.Fetched(dir)
+					}
+					if !slices.Contains(fetched, "ignored/four.txt") {
+						delete(r.saw, "ignored/four.txt")
+					}
+					r.id, r.failed = f.runWith(t, fmt.Sprint("j", step), dir, text, end, edit).job, end != "exit 0"
 					runs = append(runs, r)
 				default:
 					runs[max(0, len(runs)-1-random.IntN(3))].fetch(t, f, dir)

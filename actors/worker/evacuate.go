@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/handler"
@@ -52,6 +53,7 @@ type evacuee struct {
 type jobDelivery struct {
 	completion entropy.Completion
 	verdict    entropy.Verdict
+	continues  bool      // its next attempt starts with its changes
 	ready      time.Time // time of its latest checkpoint
 	unsaved    string    // why that checkpoint was not uploaded; "" if it was
 }
@@ -69,6 +71,10 @@ func (n *Node) noteDelivery(r *result, verdict entropy.Verdict) {
 		return
 	}
 	d := jobDelivery{completion: r.exit.Completion, verdict: verdict}
+	if r.exit.Changes {
+		list, _ := undeclared.LoadList(n.workspaceOf(r)) // the delivery reports an error
+		d.continues = list.Continued
+	}
 	if r.exit.Checkpoint && r.ex == executor(n.exec) {
 		saver := n.saving(d.completion.JobID, r.exit.ID()).saver
 		d.ready, d.unsaved = saver.LastReady(), saver.Unsaved()
@@ -272,6 +278,8 @@ func (j *evacuee) conclude(d *jobDelivery) {
 		j.Detail = "member 0 did not save in time; it may still save on SIGTERM, or else the job resumes from its previous checkpoint, if any"
 	case shipped.Saved(c):
 		j.Detail = "its directory was saved, and it continues with those files"
+	case d.continues && !j.saves:
+		j.Detail = "it continues with its files once they have arrived"
 	case !j.saves:
 		j.Detail = "it has no checkpoints, so it starts over"
 	case d.ready.Equal(j.ready):

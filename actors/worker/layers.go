@@ -91,8 +91,8 @@ func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
 	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir && spec.Checkpoint == nil, mount && spec.HasInputs()
 	defer n.cache.Trim() // runs after the plan is saved, and waits for any eviction in progress
 	var release func()
-	if p := spec.Project; p != nil {
-		if plan.Project, release, err = n.fetchProject(ctx, p); err != nil {
+	if spec.Project != nil {
+		if plan.Project, release, err = n.fetchStart(ctx, a); err != nil {
 			return fmt.Errorf("project: %w", err)
 		}
 		defer release()
@@ -172,7 +172,7 @@ func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (work
 	inputs := a.Spec.Inputs
 	if a.Spec.TakesResults() {
 		results, err := n.jobResults(ctx, a)
-		if shipped.Is(&a.Spec) {
+		if shipped.Is(&a.Spec) || a.Spec.Here != nil && a.Spec.Project != nil && err != nil {
 			err = n.planCopy(a, &results, err)
 		}
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -39,6 +40,10 @@ func (s *session) startWithRetry(ctx context.Context, ex executor, items []super
 func (n *Node) equipWithRetry(ctx context.Context, a *entropy.Assignment, acked *atomic.Bool) error {
 	for t := newRetrier(); ; {
 		err := n.equip(ctx, a)
+		if err != nil && acked.Load() && slurm.IsTransitWait(err.Error()) && t.wait.Wait(ctx) {
+			n.dropDir(a)
+			continue
+		}
 		if err == nil || !acked.Load() || !isTransient(err) && !unreachable(err) || !t.again(time.Now(), true) || !t.wait.Wait(ctx) {
 			return err
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
 )
 
 // Executors stop running jobs. This file stops assignments before and after that phase: while their inputs are being
@@ -110,10 +109,9 @@ func (n *Node) stop(stops []entropy.StopDirective) {
 }
 
 // unwanted reports whether a stop request with this reason discards the result of a job that has already finished. A
-// preemption or a deadline does not, because the job finished in time. A cancel does, unless the result contains a
-// batch job's saved copy of the submitter's directory.
-func unwanted(reason entropy.Reason, x *spool.Exit) bool {
-	return reason == entropy.ReasonCancel && !shipped.Saved(&x.Completion) || reason == entropy.ReasonSuperseded
+// preemption or a deadline does not, because the job finished in time.
+func unwanted(reason entropy.Reason) bool {
+	return reason == entropy.ReasonCancel || reason == entropy.ReasonSuperseded
 }
 
 // withdraw marks the results of canceled or superseded attempts and interrupts their uploads. It returns the newly
@@ -123,7 +121,7 @@ func (o *outbox) withdraw(stops []entropy.StopDirective) (fresh []*result) {
 	defer o.mu.Unlock()
 	for _, s := range stops {
 		r := o.tracked[s.AssignmentID]
-		if r == nil || r.withdrawn != "" || r.reported || r.exit.Completion.Outcome == entropy.OutcomeStopped || !unwanted(s.Reason, &r.exit) {
+		if r == nil || r.withdrawn != "" || r.reported || r.exit.Completion.Outcome == entropy.OutcomeStopped || !unwanted(s.Reason) {
 			continue
 		}
 		r.withdrawn = s.Reason
@@ -213,5 +211,5 @@ func (s *session) finishStopped() {
 
 // over reports whether an attempt was canceled or superseded, so that its end is reported before its large artifacts.
 func over(x *spool.Exit) bool {
-	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason, x)
+	return x.Completion.Outcome == entropy.OutcomeStopped && unwanted(x.Completion.Reason)
 }

@@ -30,12 +30,16 @@ func (j *Job) assignedDependencies() []Dependency {
 
 // hasDirectory reports whether j.Attempts[i] is the last attempt that saved the job's copy of the submitter's
 // directory. Such an attempt has a .slurm-state file among its artifacts. Attempts of older releases have no such file
-// and never qualify, so replaying their events still reproduces their stored records.
+// and never qualify, so replaying their events still reproduces their stored records. A job with [Here] saves its
+// copy as changes instead.
 func (j *Job) hasDirectory(i int) bool {
 	saved := func(t Attempt) bool {
+		if j.Spec.Here != nil {
+			return slices.ContainsFunc(t.Deliveries, func(d FileDelivery) bool { return d.AssignmentID == t.AssignmentID && d.Changes != nil })
+		}
 		return slices.ContainsFunc(t.Artifacts, func(a Artifact) bool { return a.Name == ".slurm-state/"+string(t.AssignmentID) })
 	}
-	return j.Spec.shipped() && saved(j.Attempts[i]) && !slices.ContainsFunc(j.Attempts[i+1:], saved)
+	return (j.Spec.shipped() || j.Spec.Here != nil) && saved(j.Attempts[i]) && !slices.ContainsFunc(j.Attempts[i+1:], saved)
 }
 
 // unsavedMembers explains why the files of some nodes are missing from a multi-node attempt, or returns "". It applies

@@ -15,6 +15,9 @@ type Here struct {
 
 	// SetupForCopy skips the job's setup if the job runs in Dir, where the submitter's own environment works.
 	SetupForCopy bool `json:"setup_for_copy,omitempty"`
+	// Declined identifies files of dependencies that the submitter has fetched and then changed or deleted, so that the
+	// job does not inherit them. The format is internal.
+	Declined string `json:"declined,omitempty"`
 }
 
 // LabelHere is the label of workers that run jobs with [Here]; its value is "yes".
@@ -33,8 +36,8 @@ func (s *JobSpec) validateHere(bad plain.Report) {
 		bad("here cannot be combined with handler, cwd or batch")
 	case h.Copy && s.Project == nil:
 		bad("here.copy needs a project")
-	case !batchText(h.Parents) || len(h.Exclude) > maxBatchExcluded:
-		bad("here allows at most %d bytes of parents and %d excluded workers", maxBatchText, maxBatchExcluded)
+	case !batchText(h.Parents) || !batchText(h.Declined) || len(h.Exclude) > maxBatchExcluded:
+		bad("here allows at most %d bytes of parents and of declined, and %d excluded workers", maxBatchText, maxBatchExcluded)
 	}
 	for _, w := range h.Exclude {
 		s.validateID(bad, "excluded worker", string(w))

@@ -99,7 +99,12 @@ func (t *Attempt) addMemberFiles(rank int, files []Artifact) {
 	}
 	t.Artifacts = slices.DeleteFunc(slices.Clone(t.Artifacts), func(a Artifact) bool { return delivered[a.Name] }) // some came with the completion
 	named = named[:min(len(named), MaxJobArtifacts-len(t.Artifacts))]
-	if t.Artifacts = slices.Concat(t.Artifacts, named); len(named) < len(files) {
+	if rank == 0 { // the first node's files come first, because their names do not tell them apart
+		t.Artifacts = slices.Concat(named, t.Artifacts)
+	} else {
+		t.Artifacts = slices.Concat(t.Artifacts, named)
+	}
+	if len(named) < len(files) {
 		t.Notes = append(slices.Clip(t.Notes), fmt.Sprintf("%d files were left out: a job keeps at most %d", len(files)-len(named), MaxJobArtifacts))
 	}
 }

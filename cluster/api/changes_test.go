@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"testing"
@@ -27,5 +28,27 @@ func TestOnlyOwnerAndAdminsSeeTheHashOfChanges(t *testing.T) {
 	public := string(redact.Attrs(&entropy.Event{EntityID: entropy.KindJob + ":a", Attrs: attrs}))
 	if err != nil || strings.Contains(public, sum) || !strings.Contains(public, `"files":2`) {
 		t.Errorf("the event shows %s, %v", public, err)
+	}
+}
+
+// knownJobs is a service that only looks up jobs.
+type knownJobs struct {
+	entropy.Service
+	jobs map[entropy.JobID]*entropy.Job
+}
+
+func (k knownJobs) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return k.jobs[id], nil
+}
+
+func TestTheEventsOfARetryShowItsChangesOnlyToItsOwner(t *testing.T) {
+	alice, carol := entropy.Principal{Role: entropy.RolePerson, Name: "alice"}, entropy.Principal{Role: entropy.RolePerson, Name: "carol"}
+	s := &Server{conf: Config{Service: knownJobs{jobs: map[entropy.JobID]*entropy.Job{
+		"first": {Principal: alice.String()}, "retry": {Principal: carol.String(), Spec: entropy.JobSpec{RetryOf: "first"}}}}}}
+	e := entropy.Event{EntityID: entropy.Entity(entropy.KindJob, "retry"), Type: entropy.JobEvidence, Attrs: []byte(`{"delivery":{"changes":{"tree":"hash"}}}`)}
+	for _, who := range []entropy.Principal{alice, carol} {
+		if got, _ := s.reader(entropy.WithPrincipal(t.Context(), who)).Event(e); strings.Contains(string(got.Attrs), "hash") != (who.Name == "carol") {
+			t.Errorf("%s sees %s", who, got.Attrs)
+		}
 	}
 }

@@ -83,7 +83,14 @@ func (s *Server) reader(ctx context.Context) redact.Reader {
 		switch kind, id := entropy.SplitEntity(e.EntityID); kind {
 		case entropy.KindJob, entropy.KindArray:
 			j, err := s.conf.Service.Job(ctx, entropy.JobID(id))
-			return err == nil && !e.TS.Before(j.CreatedAt) && rights.SetVariables(ctx, s.conf.Service, who, j) // older events: a pruned job had this ID
+			if err != nil || e.TS.Before(j.CreatedAt) { // older events: a pruned job had this ID
+				return false
+			}
+			if e.Type == entropy.JobEvidence { // it has no variables, but may have the hash of the job's changes
+				own, _ := rights.Owns(ctx, s.conf.Service, who, j)
+				return own
+			}
+			return rights.SetVariables(ctx, s.conf.Service, who, j)
 		case entropy.KindSchedule:
 			x, err := s.scheduleOf(ctx, id)
 			return err == nil && rights.Is(who, x.Author().Principal, x.Author().At) && e.Version >= x.Author().Version

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -25,7 +25,7 @@ const (
 	maxAsideBytes = 256 << 20
 )
 
-// A directory collects the files that a batch job starts with when it runs in a copy of the submitter's directory.
+// A directory collects the files that a job starts with when it runs in a copy of the submitter's directory.
 type directory struct {
 	*Service
 	job     *entropy.Job
@@ -34,19 +34,20 @@ type directory struct {
 	earlier []string // hashes of the directory snapshots that were uploaded with the job's dependencies
 }
 
-// batchResults returns the files of an earlier attempt of a batch job, or else those of its dependencies.
-func (s *Service) batchResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results entropy.JobResults, err error) {
+// directoryResults returns the files of an earlier attempt of a batch or --here job, or else those of its dependencies.
+func (s *Service) directoryResults(ctx context.Context, j *entropy.Job, id entropy.AssignmentID) (results entropy.JobResults, err error) {
 	assignment := j.AssignmentOf(id)
-	from := shipped.Dependencies(&assignment.Spec)
-	if len(from) == 0 {
+	if !shipped.HasPredecessors(&assignment) {
 		return results, nil
 	}
 	d := &directory{Service: s, job: j}
-	d.merge.Store = d
+	if d.merge.Store = d; j.Spec.Here != nil {
+		return d.hereResults(ctx)
+	}
 	if err := d.load(ctx); err != nil {
 		return results, err
 	}
-	dir := slurm.ResultRoot(from[0].Into)
+	dir := slurm.ResultRoot(shipped.Dependencies(&assignment.Spec)[0].Into)
 	results.Inputs = []entropy.Input{{Path: dir, Dir: true}}
 	for _, e := range d.start.Entries {
 		if a := e.Source; a != nil && len(s.store.Missing([]string{a.SHA256})) > 0 {
@@ -60,6 +61,9 @@ func (s *Service) batchResults(ctx context.Context, j *entropy.Job, id entropy.A
 }
 
 func (d *directory) load(ctx context.Context) (err error) {
+	if err := d.checkArrived(d.job); err != nil {
+		return err
+	}
 	saved := d.lastSaved(d.job)
 	if saved != nil {
 		err = d.merge.AddAttempt(ctx, d.job, saved)
@@ -88,37 +92,44 @@ func (d *directory) addDependencies(ctx context.Context) error {
 			return err
 		}
 		for _, up := range jobs {
-			if up.FilesDeletedAt != nil {
-				return d.gone(ctx, dependency.Job)
-			}
 			if shipped.RanInPlace(up) && up.FinishedAt != nil && up.FinishedAt.After(d.job.CreatedAt) {
 				unseen, d.start.InPlace = up, true
 			}
-			if p := up.Spec.Project; p != nil && up.Parent() == "" && !slices.Contains(d.earlier, p.SHA256) {
-				d.earlier = append(d.earlier, p.SHA256)
-			}
-			saved, _ := shipped.LastSaved(up)
-			d.start.InCopy = d.start.InCopy || saved != nil
-			if err := cmp.Or(d.merge.Add(ctx, up), d.reportRetries(ctx, dependency, up)); err != nil {
+			if err := d.addDependency(ctx, dependency, up); err != nil {
 				return err
 			}
 		}
 	}
-	if b := d.job.Spec.Batch; unseen != nil && (d.start.InCopy || b != nil && b.Copy) {
+	if p := dirid.Placement(&d.job.Spec); unseen != nil && (d.start.InCopy || p != nil && p.Copy) {
 		return entropy.Errorf(entropy.CodeInvalid, "job %s ran in the directory itself, so a copy lacks its files; "+
-			"fetch the other dependencies with entropy slurm fetch, and submit this job again", shipped.Name(unseen))
+			"fetch the other dependencies with entropy fetch, and submit this job again", shipped.Name(unseen))
 	}
 	return nil
 }
 
-// reportRetries reports a conflict if a dependency was retried while the job waited. Earlier retries need no
-// report, because sbatch added them as dependencies.
+func (d *directory) addDependency(ctx context.Context, dependency entropy.Dependency, up *entropy.Job) error {
+	switch {
+	case d.job.Spec.Here != nil && up.Spec.Project == nil:
+		return nil
+	case up.FilesDeletedAt != nil:
+		return d.gone(ctx, dependency.Job)
+	}
+	if p := up.Spec.Project; p != nil && up.Parent() == "" && !slices.Contains(d.earlier, p.SHA256) {
+		d.earlier = append(d.earlier, p.SHA256)
+	}
+	saved, _ := shipped.LastSaved(up)
+	d.start.InCopy = d.start.InCopy || saved != nil
+	return cmp.Or(checkComplete(up), d.merge.Add(ctx, up), d.reportRetries(ctx, dependency, up))
+}
+
+// reportRetries reports a conflict if a dependency was retried while the job waited. For a batch job, earlier retries
+// need no report, because sbatch added them as dependencies.
 func (d *directory) reportRetries(ctx context.Context, dependency entropy.Dependency, up *entropy.Job) error {
 	if up.ID != dependency.Job || up.FinishedAt == nil {
 		return nil
 	}
 	since := d.job.CreatedAt.Add(time.Millisecond) // start just after the job's creation, to exclude the members of its own array
-	if up.FinishedAt.After(since) || d.job.Spec.RetryOf != "" {
+	if up.FinishedAt.After(since) || d.job.Spec.RetryOf != "" || d.job.Spec.Here != nil {
 		since = *up.FinishedAt
 	}
 	retries, err := reruns.Since(ctx, d.jobs.Journal, up, since)
@@ -142,9 +153,15 @@ func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
 	switch {
 	case err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound:
 		return err
-	case err != nil || old.TenantName() != d.job.TenantName() || old.Number >= j.Number || old.FilesDeletedAt != nil:
+	case err != nil || old.TenantName() != d.job.TenantName() || old.Number >= j.Number || old.FilesDeletedAt != nil || d.expired(old):
 		d.start.Notes = append(d.start.Notes, "the files of the job that this one retries were deleted, so it starts without them")
 		return nil
+	}
+	if ok, err := d.mayInherit(ctx, old); !ok {
+		return err
+	}
+	if err := d.checkArrived(old); err != nil {
+		return err
 	}
 	if saved := d.lastSaved(old); saved == nil {
 		return d.addRetried(ctx, old)
@@ -175,9 +192,13 @@ func (d *directory) keepAside(losers []shipped.Entry) {
 	losers = slices.DeleteFunc(losers, func(e shipped.Entry) bool { return kept[e.Path] })
 	for i, e := range losers {
 		if size += e.Source.Size; i == maxAsideFiles || size > maxAsideBytes {
+			command := "artifacts ls"
+			if d.job.Spec.Here != nil {
+				command = "job"
+			}
 			d.start.Conflicts = append(d.start.Conflicts, fmt.Sprintf(
-				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy artifacts ls %s",
-				human.Count(len(losers)-i, "version"), e.Source.Name, e.Source.Job))
+				"%s of these conflicts stay with the jobs that wrote them, such as %s: see entropy %s %s",
+				human.Count(len(losers)-i, "version"), e.Source.Name, command, e.Source.Job))
 			return
 		}
 		d.start.Entries = append(d.start.Entries, e)
@@ -198,15 +219,13 @@ func (d *directory) yieldToProject() error {
 	for _, e := range manifest.Entries {
 		executable[e.Path] = e.Mode&0o100 != 0
 	}
-	var changed, declined []string
+	var changed []string
 	var unseen []shipped.Entry
-	if b := d.job.Spec.Batch; b != nil {
-		declined = strings.Fields(b.Variables[shipped.DeclinedVariable])
-	}
+	declined := shipped.Declined(&d.job.Spec)
 	d.start.Entries = slices.DeleteFunc(d.start.Entries, func(e shipped.Entry) bool {
 		own := project[e.Path]
 		switch {
-		case slices.Contains(declined, e.Mark()):
+		case declined(&e):
 		case own != nil && own.Version() == e.Version(): // same content: drop the entry only if the submitter made the file executable
 			return e.Source != nil && e.Source.Replaces != own.SHA256 && executable[e.Path] && e.Source.Perm()&0o100 == 0
 		case own == nil || e.Supersedes(own):
@@ -272,21 +291,41 @@ func (d *directory) reportUnseen(files []shipped.Entry) {
 
 // Jobs implements shipped.Store.
 func (d *directory) Jobs(ctx context.Context, dependency entropy.Dependency) (jobs []*entropy.Job, err error) {
+	if up, err := d.jobs.Find(ctx, dependency.Job); err == nil && up.TenantName() == d.job.TenantName() {
+		if ok, err := d.mayInherit(ctx, up); !ok {
+			return nil, err
+		}
+	} else if err == nil && d.job.Spec.Here != nil {
+		d.notef("job %s belongs to another tenant, so this job starts without its files", dependency.Job)
+		return nil, nil
+	}
 	sources, err := d.resultSources(ctx, d.job.TenantName(), dependency)
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
+		d.noteDeleted(string(dependency.Job))
 		return nil, d.gone(ctx, dependency.Job)
 	}
 	for i := 0; i < len(sources) && err == nil; i++ {
-		j := sources[i].job
-		if j.State != entropy.Succeeded {
-			j, err = d.jobs.Find(ctx, j.ID) // reread the job, because a listing omits earlier attempts
-		}
-		jobs = append(jobs, j)
+		jobs, err = d.appendJob(ctx, jobs, sources[i].job)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return jobs, nil
+}
+
+// appendJob adds j to a list if the job inherits its files.
+func (d *directory) appendJob(ctx context.Context, jobs []*entropy.Job, j *entropy.Job) ([]*entropy.Job, error) {
+	ok, err := d.mayInherit(ctx, j) // the retry of a member can have another owner than its array
+	if ok && j.State != entropy.Succeeded {
+		j, err = d.jobs.Find(ctx, j.ID) // reread the job, because a listing omits earlier attempts
+	}
+	if !ok || err != nil {
+		return jobs, err
+	}
+	if j.FilesDeletedAt != nil && j.Spec.Project != nil {
+		d.noteDeleted(shipped.Name(j))
+	}
+	return append(jobs, j), d.checkArrived(j)
 }
 
 // Open implements shipped.Store.
@@ -303,6 +342,9 @@ func (d *directory) gone(ctx context.Context, id entropy.JobID) error {
 	name := string(id)
 	if j, err := d.jobs.Find(ctx, id); err == nil && j.TenantName() == d.job.TenantName() {
 		name = shipped.Name(j)
+	}
+	if d.job.Spec.Here != nil {
+		return changesGone(name)
 	}
 	return filesGone(name)
 }

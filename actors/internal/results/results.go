@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/content"
@@ -16,12 +17,23 @@ import (
 // Service implements the JobResults method of actors.System, which exports it by embedding the Service. It is safe for
 // concurrent use.
 type Service struct {
-	jobs  *jobdir.Directory
-	store content.Store
+	jobs    *jobdir.Directory
+	store   content.Store
+	cluster Cluster
+}
+
+// Cluster provides what a [Service] must know about users and workers.
+type Cluster struct {
+	Records rights.Records
+	User    func(principal string) (entropy.Principal, bool) // may be nil
+	Worker  func(entropy.WorkerID) (entropy.WorkerInfo, bool)
+	Now     func() time.Time
 }
 
 // New returns a service.
-func New(jobs *jobdir.Directory, store content.Store) *Service { return &Service{jobs, store} }
+func New(jobs *jobdir.Directory, store content.Store, cluster Cluster) *Service {
+	return &Service{jobs, store, cluster}
+}
 
 // JobResults implements entropy.ResultWorkerService.
 func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results entropy.JobResults, err error) {
@@ -34,7 +46,7 @@ func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results en
 		return results, err
 	}
 	var sources []resultSource
-	results, err = s.batchResults(ctx, j, held.AssignmentID)
+	results, err = s.awaitDirectory(ctx, j, held.AssignmentID)
 	for i := 0; i < len(j.Spec.After) && err == nil; i++ {
 		d := j.Spec.After[i]
 		if d.Into != "" {

@@ -66,7 +66,9 @@ func (r *run) collect(x *spool.Exit) {
 		defer stop()
 		if err := r.gather(limited, x, w); err != nil {
 			c.Notes = append(c.Notes, "its artifacts could not be listed: "+err.Error())
+			return
 		}
+		r.copy.Save(limited, x)
 		return
 	}
 	if err != nil {
@@ -82,7 +84,7 @@ const canceledSearch = time.Minute
 // gather adds the wanted files to x. It leaves the hashing of a canceled job's files to the agent.
 func (r *run) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted) error {
 	defer r.noteReader(x)
-	w.Unhashed = r.item.FilesFollow && x.Completion.Reason == entropy.ReasonCancel && !w.Written
+	w.Unhashed = r.item.FilesFollow && x.Completion.Reason == entropy.ReasonCancel
 	return r.item.As.Do(func() (err error) {
 		x.Files, err = collect.Gather(ctx, &x.Completion, &r.item.Assignment.Spec, w, r.e.collectShortage(x.Completion.JobID))
 		return err
@@ -92,19 +94,23 @@ func (r *run) gather(ctx context.Context, x *spool.Exit, w workspace.Wanted) err
 // noteUndeclared lists a run's changes to its project. Without a project, it names the files that the run leaves behind.
 func (r *run) noteUndeclared(x *spool.Exit) {
 	spec, c := &r.item.Assignment.Spec, &x.Completion
+	discards := spec.ArtifactsOn == entropy.ArtifactsOnSuccess && c.Outcome != entropy.OutcomeSucceeded
+	var err error
 	switch {
 	case r.untouched || !r.item.FilesFollow || spec.Cwd != "" || r.item.inCopy():
-	case spec.ArtifactsOn == entropy.ArtifactsOnSuccess && c.Outcome != entropy.OutcomeSucceeded:
+	case discards && spec.Here == nil:
+	case discards && !collect.SavesCopy(spec, c):
+		x.Changes, err = true, undeclared.Discard(r.dir)
 	case r.plan.Project != "":
-		var err error
-		if x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As, r.placed); err != nil {
-			r.e.log.Warn("cannot list a job's changes to its project", slog.Any("error", err), slog.String("job_id", string(c.JobID)))
-		}
+		x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As, r.placed, spec.Here != nil)
 	case spec.Actor || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
 	default:
 		if note := undeclared.Note(r.dir, spec, c.Artifacts); note != "" {
 			c.Notes = append(c.Notes, note)
 		}
+	}
+	if err != nil {
+		r.e.log.Warn("cannot list a job's changes to its project", slog.Any("error", err), slog.String("job_id", string(c.JobID)))
 	}
 }
 

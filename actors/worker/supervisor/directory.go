@@ -19,7 +19,7 @@ func (it *StartItem) inPlace() bool {
 	return (spec.Batch != nil || spec.Here != nil) && spec.Cwd != ""
 }
 
-// inCopy reports whether the job runs in a private copy of the submitter's directory.
+// inCopy reports whether a batch job runs in a private copy of the submitter's directory.
 func (it *StartItem) inCopy() bool {
 	return it.Assignment.Spec.Batch != nil && it.Assignment.Spec.Cwd == ""
 }
@@ -60,7 +60,17 @@ func (r *run) lockDirectory(c *entropy.Completion, log io.Writer) (unlock func()
 }
 
 // restoreCopy completes the job's copy of the submitter's directory, if it runs in one.
-func (r *run) restoreCopy(c *entropy.Completion) (err error) {
+func (r *run) restoreCopy(c *entropy.Completion, log io.Writer) (err error) {
+	if a := &r.item.Assignment; a.Spec.Here != nil && !r.item.inPlace() { // the agent has placed its files
+		warnings, err := jobdir.CheckStart(r.dir)
+		for i := 0; i < len(warnings) && !a.Guest(); i++ {
+			note := "[entropy: " + warnings[i] + "]\n"
+			_, _ = io.WriteString(log, note) // never fails
+			r.console.say(note)
+			c.Notes = append(c.Notes, cut(warnings[i]))
+		}
+		return err
+	}
 	if !r.item.inCopy() {
 		return nil
 	}

@@ -91,7 +91,7 @@ type run struct {
 func (r *run) Term(reason entropy.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended && (reason == entropy.ReasonCancel && !r.item.inCopy() || reason == entropy.ReasonSuperseded) {
+	if r.ended && (reason == entropy.ReasonCancel && (r.item.FilesFollow || !r.item.inCopy()) || reason == entropy.ReasonSuperseded) {
 		if r.unwanted = reason; r.interrupt != nil {
 			r.interrupt()
 		}
@@ -267,7 +267,7 @@ func (r *run) execute(x *spool.Exit) error {
 		err = r.stampProject()
 	}
 	if err == nil {
-		err = r.restoreCopy(&x.Completion)
+		err = r.restoreCopy(&x.Completion, stderr)
 	}
 	if err == nil {
 		err = r.beginBatch(b, &x.Completion)

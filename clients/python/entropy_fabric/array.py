@@ -89,9 +89,9 @@ class JobArray(Sequence[Job]):
             log.warning("the results of %d of %d members of array %s are missing: %s", len(missing), len(jobs), self.id, ", ".join(missing[:10]))
         return [path for index, job in zip(self._indexes, jobs) for path in job.download(Path(directory, index), names)]
 
-    def fetch(self, directory: "str | os.PathLike[str]") -> List[Path]:
+    def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
         """Like ``Job.fetch``, for all members or their retries. Files arrive where the program wrote them."""
-        return fetch(self._client, Job(self._client, {"id": self.id}), list(self.with_retries()), Path(directory))
+        return fetch(self._client, Job(self._client, {"id": self.id}), list(self.with_retries()), directory)
 
     def with_retries(self) -> "JobArray":
         """Returns the array with each job that did not succeed replaced by its retry, if it has one."""

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import hashlib
+import io
+import json
 import logging
 import os
 import posixpath
+import re
+import socket
 import tarfile
 import time
 import uuid
@@ -26,6 +32,9 @@ log = logging.getLogger("entropy_fabric")
 
 # A version identifies what is at a path: a hash for a file or a link, or one of these.
 _ABSENT, _DIRECTORY, _UNTOUCHABLE = "", "directory", "other"
+_MAX_PACK = 4 << 20  # a larger blob is one file
+_MIN_RECOVERY = 7 * 86400  # seconds that the control plane must still keep a result that is replaced without a local copy
+_FOLDER = re.compile(r"(job|slurm)-[^/]*\.files/")
 
 
 class _Entry(NamedTuple):
@@ -36,12 +45,19 @@ class _Entry(NamedTuple):
     size: int = 0
     blob: str = ""
     offset: int = 0
+    modified: int = 0
+    replaces: Sequence[str] = ()  # the beginnings of the versions that it was derived from
+    writer: str = ""  # the name of the job that wrote it
+    ended: int = 0  # when that attempt ended, in Unix milliseconds
+    failed: bool = False
 
 
 class _Fetched(NamedTuple):
     version: str = _ABSENT
-    ended: int = 0  # when its job ended, in Unix milliseconds
-    job: str = ""
+    ended: int = 0
+    owner: str = ""  # job-NUMBER or slurm-NUMBER
+    source: str = ""  # the ID of the job whose changes it was fetched from
+    failed: bool = False
 
 
 def _name(job: Job) -> str:
@@ -53,7 +69,7 @@ def _link_version(target: str) -> str:
     return "l" + hashlib.sha256(os.fsencode(target)).hexdigest()
 
 
-def _parse(manifest: bytes) -> list[_Entry]:
+def _parse(manifest: bytes) -> tuple[list[_Entry], list[str]]:
     blobs: list[str] = []
     entries = []
     for line in manifest.decode(errors="surrogateescape").split("\n")[1:-1]:
@@ -68,7 +84,7 @@ def _parse(manifest: bytes) -> list[_Entry]:
         else:
             mode, size, sha256, blob, offset, path = rest.split(" ", 5)
             entries.append(_Entry(path, sha256, "", int(mode, 8), int(size), blobs[int(blob)] if int(size) else "", int(offset)))
-    return entries
+    return entries, blobs
 
 
 def _inside(path: str) -> bool:
@@ -108,31 +124,44 @@ def await_files(client: Client, job: Job) -> None:
             raise Conflict(f"files of job {job.id} have not arrived", "their worker is not connected, or no longer has them", "conflict")
 
 
-class _Fetch:
-    """One fetch into a directory. It never writes through a link."""
+def _saved(attempt: dict[str, Any]) -> bool:
+    return any(d.get("changes") and d["assignment_id"] == attempt["assignment_id"] for d in attempt.get("deliveries") or ())
 
-    def __init__(self, client: Client, directory: Path, submitted: int) -> None:
-        directory.mkdir(parents=True, exist_ok=True)
-        self.client, self.root, self.submitted = client, directory.resolve(), submitted
-        self.written: list[str] = []
-        self.moved: list[str] = []
+
+def _current(job: Job) -> list[dict[str, Any]]:
+    """Returns the attempts whose changes count. Those of a --here job include the changes of earlier attempts."""
+    attempts: list[dict[str, Any]] = job.info.get("attempts") or []
+    return attempts[max((i for i, a in enumerate(attempts) if _saved(a) and _here(job)), default=0) :]
+
+
+def _here(job: Job) -> str:
+    """Returns the directory of a --here job, or else an empty string."""
+    return str(job.info["spec"].get("here", {}).get("dir", {}).get("path", ""))
+
+
+def _ran_in_place(job: Job) -> bool:
+    spec, attempts = job.info["spec"], job.info.get("attempts") or ()
+    if not _here(job) or spec["here"].get("copy"):
+        return False
+    return not spec.get("project") or (any(a.get("usage") for a in attempts) and not any(a.get("deliveries") for a in attempts))
+
+
+def _warn(text: str, names: Sequence[str]) -> None:
+    if names:
+        log.warning(text, ", ".join(map(repr, names[:5])) + (" and more" if names[5:] else ""))
+
+
+class _Listing:
+    """Reads the changes of the jobs in one fetch."""
+
+    def __init__(self, client: Client) -> None:
+        self.client = client
+        self.own: list[tuple[Job, _Entry]] = []
+        self.inherited: dict[tuple[str, str, int], tuple[Job, _Entry]] = {}
         self.missing: list[str] = []
-        self.projects: dict[str, dict[str, str]] = {}
-        self.record = Path(_cache_directory()).with_name("changes") / hashlib.sha256(os.fsencode(self.root)).hexdigest()
-        self.fetched: dict[str, _Fetched] = {}  # by path
-        self.added: list[str] = []
-        for line in self.record.read_bytes().decode(errors="replace").split("\n") if os.access(self.record, os.R_OK) else ():
-            fields = line.split(" ", 3)
-            if len(fields) == 4 and fields[1].isdigit():
-                self.fetched[fields[3]] = _Fetched(fields[0], int(fields[1]), fields[2])
-
-    def save_record(self) -> None:
-        try:
-            self.record.parent.mkdir(0o700, parents=True, exist_ok=True)
-            with self.record.open("ab") as f:
-                f.write("".join(self.added).encode())
-        except OSError as e:
-            log.warning("cannot record the fetch, so later results may not replace these: %s", e)
+        self.conflicts: dict[str, None] = {}
+        self.added: set[str] = set()
+        self.commands: dict[str, dict[tuple[str, str], str]] = {}
 
     def read(self, job: Job, blob: str, use: Callable[[IO[bytes]], Any]) -> Any:
         def once() -> Any:
@@ -146,11 +175,127 @@ class _Fetch:
 
         return self.client.transport.repeat(once)
 
-    def manifest(self, job: Job, tree: str) -> list[_Entry]:
-        text = self.read(job, tree, lambda content: content.read())
-        if hashlib.sha256(text).hexdigest() != tree:
-            raise EntropyError(f"the list of the files of job {job.id} is corrupt", "restore it with entropy backup --repair")
-        return _parse(text)
+    def text(self, job: Job, blob: str) -> bytes:
+        text: bytes = self.read(job, blob, lambda content: content.read())
+        if hashlib.sha256(text).hexdigest() != blob:
+            raise EntropyError(f"the stored changes of job {job.id} are corrupt", "restore them with entropy backup --repair")
+        return text
+
+    def add(self, whole: Job, jobs: Sequence[Job]) -> None:
+        array = whole.info.get("array")
+        if array and sum(array["states"].values()) < array["count"]:
+            self.missing.append(f"members of array {whole.id} were pruned")
+        for job in jobs:
+            try:
+                self.add_job(job)
+            except (Conflict, NotFound) as problem:
+                self.missing.append(str(problem))
+
+    def add_job(self, job: Job) -> None:
+        """Lists the changes of a job's attempts. A later attempt's file wins."""
+        if not job.refresh().ended:
+            raise Conflict(f"job {job.id} is {job.state}", "fetch it again when it has ended", "conflict")
+        if _ran_in_place(job):
+            return
+        if job.info.get("files_deleted_at"):
+            raise NotFound(f"the files of job {job.id} were deleted", "submit it again", "not_found")
+        try:
+            await_files(self.client, job)
+        except Conflict as problem:
+            self.missing.append(str(problem))
+        if job.state != "succeeded":
+            log.warning("job %s did not succeed, so its files may be incomplete", job.id)
+        writer: dict[str, int] = {}
+        for attempt in reversed(_current(job)):
+            deliveries = attempt.get("deliveries") or []
+            if attempt.get("started_at") and not attempt.get("usage") and not deliveries:
+                log.warning("attempt %d of job %s ended without saving its files", attempt["number"], job.id)
+            for d in sorted(deliveries, key=lambda d: (len(d["assignment_id"]), d["assignment_id"])):  # by rank
+                if d.get("problem"):
+                    self.missing.append(f"job {job.id}: {d['problem']}")
+                if d.get("changes"):
+                    self.add_tree(job, attempt, d["changes"]["tree"], writer)
+        if _here(job) and not any(map(_saved, _current(job))):
+            self.add_predecessors(job)
+
+    def add_tree(self, job: Job, attempt: dict[str, Any], tree: str, writer: dict[str, int]) -> None:
+        """Lists a tree, whose last blob has its deletions and the history of its entries."""
+        entries, blobs = _parse(self.text(job, tree))
+        state, present = json.loads(self.text(job, blobs[-1])), {e.path: e for e in entries}
+        self.conflicts.update(dict.fromkeys(state.get("conflicts", ())))
+        for x in state["entries"] or ():
+            if writer.setdefault(x["path"], attempt["number"]) != attempt["number"]:
+                continue
+            name = x.get("writer", _name(job)).split(" ")[0]
+            e = present.get(x["path"], _Entry(x["path"], _ABSENT))._replace(
+                modified=x.get("modified", 0),
+                replaces=x.get("replaces", ()),
+                writer=name if re.fullmatch(r"[\w.-]+", name) else _name(job),  # it becomes part of a path
+                ended=_milliseconds(x.get("at") or attempt["ended_at"]),
+                failed=job.state != "succeeded" if name == _name(job) else x.get("failed", False),
+            )
+            if "writer" in x:
+                self.inherited.setdefault((e.path, x["writer"], e.ended), (job, e))
+            else:
+                self.own.append((job, e))
+
+    def add_predecessors(self, job: Job) -> None:
+        """Lists the changes that a --here job would have started with, if it saved none itself."""
+        spec = job.info["spec"]
+        for name in [spec.get("retry_of"), *(d["job"] for d in spec.get("after") or ())]:
+            if name and name not in self.added:
+                self.added.add(name)
+                up = type(job)(self.client, {"id": name}).refresh()
+                if _here(up) == _here(job) and up.info.get("principal") == job.info.get("principal"):
+                    self.add(up, list(self.client.array(up.id).with_retries()) if up.info.get("array") else [up])
+
+    def changes(self) -> list[tuple[Job, _Entry]]:
+        """Returns the changes in order of precedence. It omits an inherited one that another member has replaced."""
+        replaced: dict[tuple[str, str], int] = {}
+        for _, e in [*self.own, *self.inherited.values()]:
+            for version in e.replaces:
+                replaced[e.path, version] = max(e.ended, replaced.get((e.path, version), 0))
+        own = sorted(self.own, key=lambda c: -c[1].ended if _here(c[0]) else 0)  # the last saved version wins
+        return own + [(job, e) for job, e in self.inherited.values() if replaced.get((e.path, e.version[:16] or "x"), 0) <= e.ended]
+
+    def recovery(self, name: str, result: _Fetched) -> str:
+        """Returns the command that fetches an earlier result again, if that is certain to work."""
+        if result.source not in self.commands:
+            commands = self.commands[result.source] = {}
+            with contextlib.suppress(EntropyError):  # the caller then keeps a local copy
+                job = self.client.job(result.source)
+                for d in (d for attempt in _current(job) for d in attempt.get("deliveries") or () if d.get("changes")):
+                    if _milliseconds(d["expires_at"]) / 1000 > time.time() + _MIN_RECOVERY:
+                        command = f"entropy fetch {job.number or job.id} -O DIR (until {d['expires_at'][:10]})"
+                        commands.update({(e.path, e.version): command for e in _parse(self.text(job, d["changes"]["tree"]))[0]})
+        return self.commands[result.source].get((name, result.version), "")
+
+
+class _Fetch:
+    """One fetch into a directory. It never writes through a link."""
+
+    def __init__(self, listing: _Listing, directory: Path, submitted: int) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.listing, self.root, self.submitted = listing, directory.resolve(), submitted
+        self.written: list[str] = []
+        self.moved: list[str] = []
+        self.recoverable: dict[str, None] = {}
+        self.times: dict[int, int] = {}  # the local modification time for each one in the job
+        self.record = Path(_cache_directory()).with_name("changes") / hashlib.sha256(os.fsencode(self.root)).hexdigest()
+        self.fetched: dict[str, _Fetched] = {}  # by path
+        self.added: list[str] = []
+        for line in self.record.read_bytes().decode(errors="replace").split("\n") if os.access(self.record, os.R_OK) else ():
+            fields = line.split(" ", 5)
+            if len(fields) == 6 and fields[1].isdigit():
+                self.fetched[fields[5]] = _Fetched(fields[0], int(fields[1]), fields[2], fields[3], fields[4] == "true")
+
+    def save_record(self) -> None:
+        try:
+            self.record.parent.mkdir(0o700, parents=True, exist_ok=True)
+            with self.record.open("ab") as f:
+                f.write("".join(self.added).encode())
+        except OSError as e:
+            log.warning("cannot record the fetch, so later results may not replace these: %s", e)
 
     def version(self, name: str) -> str:
         above = self.version(posixpath.dirname(name)) if "/" in name else _DIRECTORY
@@ -167,48 +312,56 @@ class _Fetch:
                 digest.update(piece)
         return digest.hexdigest()
 
-    def started_from(self, job: Job, name: str, version: str) -> bool:
-        return version != _DIRECTORY and version == self.projects[job.info["spec"]["project"]["tree"]].get(name)
-
     def choose(self, job: Job, e: _Entry) -> tuple[str, str]:
         """Returns the path at which an entry belongs, and the version that is there."""
         local, last = self.version(e.path), self.fetched.get(e.path, _Fetched())
         submitted = _milliseconds(job.info["created_at"]) if job.info["spec"].get("retry_of") else self.submitted
-        if local in (_ABSENT, e.version) or (last.ended <= submitted if last.version == local else self.started_from(job, e.path, local)):
+        unedited = local[:16] in e.replaces
+        if last.version == local:
+            unedited = last.ended <= e.ended and (last.ended <= submitted or (unedited and bool(_here(job))))
+        if local in (_ABSENT, e.version) or unedited:
             return e.path, local
-        return self.choose_aside(_name(job), e.path, e.version)
+        return self.choose_aside("job-" + e.writer, e.path, e.version)
 
-    def choose_aside(self, job: str, name: str, version: str) -> tuple[str, str]:
+    def choose_aside(self, owner: str, name: str, version: str) -> tuple[str, str]:
         """Returns a path in one of a job's folders that is free or has the given version, and the version that is there."""
         for suffix in ["", *(f".{n}" for n in range(2, 101))]:
-            path = f"job-{job}{suffix}.files/{name}"
+            path = f"{owner}{suffix}.files/{name}"
             local = self.version(path)
             if local in (_ABSENT, version):
                 return path, local
         raise EntropyError(f"cannot find a place for {name!r}", "fetch the job into an empty directory")
 
-    def move(self, source: Path, path: str, *, aside: bool) -> None:
+    def move(self, source: Path, path: str) -> None:
         (self.root / path).parent.mkdir(parents=True, exist_ok=True)
         os.replace(source, self.root / path)
         ignore = path.partition("/")[0] + "/.gitignore"
-        if aside and self.version(ignore) == _ABSENT:
+        if _FOLDER.match(path) and self.version(ignore) == _ABSENT:
             (self.root / ignore).write_bytes(b"*\n")
 
-    def keep_earlier_result(self, name: str) -> None:
-        """Moves a fetched file to the folder of the job that wrote it, because it may be the only copy."""
-        path, _ = self.choose_aside(self.fetched[name].job, name, self.fetched[name].version)
-        self.move(self.root / name, path, aside=True)
+    def keep_replaced(self, e: _Entry, local: str) -> None:
+        """Keeps the version that an entry replaces recoverable, unless it is the user's and a successful job rewrote it."""
+        last = self.fetched.get(e.path, _Fetched())
+        if last.version != local and not e.failed:
+            return
+        if last.version == local and last.source and local[:16] in e.replaces and (last.failed or not e.failed):
+            command = self.listing.recovery(e.path, last)
+            if command:
+                self.recoverable[command] = None
+                return
+        path, _ = self.choose_aside(last.owner if last.version == local else f"job-{e.writer}.before", e.path, local)
+        self.move(self.root / e.path, path)
         self.moved.append(path)
 
     def note(self, job: Job, e: _Entry, path: str) -> None:
-        ended, old = _milliseconds(job.info["finished_at"]), self.fetched.get(path, _Fetched())
+        old = self.fetched.get(path, _Fetched())
         if path != e.path:
             log.warning("you or another job changed %r, so it was kept; this job's version is %r", e.path, path)
-        elif old.version != e.version or old.ended < ended:
-            self.fetched[path] = _Fetched(e.version, ended, _name(job))
-            self.added.append(f"{e.version} {ended} {_name(job)} {path}\n")
+        elif (old.version != e.version or old.ended < e.ended) and not _FOLDER.match(path):
+            self.fetched[path] = _Fetched(e.version, e.ended, "job-" + e.writer, job.id, e.failed)
+            self.added.append(f"{e.version} {e.ended} job-{e.writer} {job.id} {json.dumps(e.failed)} {path}\n")
 
-    def write(self, job: Job, e: _Entry, content: IO[bytes] | None) -> None:
+    def write(self, job: Job, e: _Entry, content: IO[bytes]) -> None:
         parent = posixpath.dirname(e.path)
         temporary = self.root / (parent if self.version(parent) == _DIRECTORY else "") / f".part-{uuid.uuid4().hex}"
         try:
@@ -216,10 +369,12 @@ class _Fetch:
                 temporary.symlink_to(e.target)
             else:
                 _copy(content, e, temporary)
+                with contextlib.suppress(OSError):  # some file systems do not allow setting times
+                    os.utime(temporary, ns=(self.times[e.modified],) * 2)
             path, local = self.choose(job, e)  # again, because the user may have edited the file during the download
-            if local not in (_ABSENT, e.version) and not self.started_from(job, path, local):
-                self.keep_earlier_result(path)
-            self.move(temporary, path, aside=path != e.path)
+            if local not in (_ABSENT, e.version):
+                self.keep_replaced(e, local)
+            self.move(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
         self.note(job, e, path)
@@ -229,93 +384,111 @@ class _Fetch:
                 log.info("replaced %r", path)
 
     def unpack(self, job: Job, blob: str, entries: list[_Entry]) -> None:
-        def write(content: IO[bytes] | None) -> None:
-            for e in entries:
-                self.write(job, e, content)
-
-        if blob:
-            self.read(job, blob, write)
-        else:
-            write(None)
-
-    def apply(self, job: Job, entries: list[_Entry]) -> None:
-        project = job.info["spec"]["project"]["tree"]
-        if project not in self.projects:
-            self.projects[project] = {e.path: e.version for e in self.manifest(job, project)}
-        needed: dict[str, list[_Entry]] = {}
+        pack = self.listing.text(job, blob) if blob and entries[0].size <= _MAX_PACK else b""
         for e in entries:
+            if e.size > _MAX_PACK:
+                self.listing.read(job, blob, functools.partial(self.write, job, e))
+            else:
+                self.write(job, e, io.BytesIO(pack[e.offset : e.offset + e.size]))
+
+    def choose_times(self, changes: list[tuple[Job, _Entry]]) -> None:
+        """Keeps the files' order in time. They end now, or before the first edit that the job did not see, for the sake of make."""
+        job, limit, edited = changes[0][0], time.time_ns(), ""
+        known = {(e.path, version[:16]) for _, e in changes for version in (e.version, *e.replaces)}
+        for e in _parse(self.listing.text(job, job.info["spec"]["project"]["tree"]))[0]:
+            local = self.version(e.path)
+            if e.mode and local not in (e.version, _ABSENT, _UNTOUCHABLE) and (e.path, local[:16]) not in known:
+                limit, edited = min((limit, edited), ((self.root / e.path).lstat().st_mtime_ns, e.path))
+        if edited:
+            log.info("%r has changed since the job was submitted, so the fetched files are dated before that change", edited)
+        self.times = {at: limit - 1000 * n for n, at in enumerate(sorted({e.modified for _, e in changes}, reverse=True), 1)}
+
+    def undone(self, job: Job, e: _Entry) -> bool:
+        """Reports whether an earlier job's file was fetched into its own directory, and changed or deleted since."""
+        fetched = e.writer != _name(job) and self.fetched.get(e.path, _Fetched())[:2] == (e.version, e.ended)
+        return fetched and self.root == Path(_here(job)) and self.version(e.path) != e.version
+
+    def apply(self, changes: list[tuple[Job, _Entry]]) -> None:
+        needed: dict[tuple[str, str], tuple[Job, list[_Entry]]] = {}
+        deleted, undone = [], []
+        for job, e in changes:
             if not _allowed(e):
                 log.warning("skipped %r, which leads into .git or outside the directory", e.path)
+            elif e.version == _ABSENT:
+                if self.version(e.path) not in (_ABSENT, _DIRECTORY):
+                    deleted.append(e.path)
+            elif self.undone(job, e):
+                undone.append(e.path)
             elif e.version != _DIRECTORY:
                 path, local = self.choose(job, e)
                 if local == e.version:
                     self.note(job, e, path)
                 else:
-                    needed.setdefault(e.blob, []).append(e)
+                    needed.setdefault((job.id, e.blob), (job, []))[1].append(e)
             elif self.version(e.path) == _ABSENT:
                 (self.root / e.path).mkdir(parents=True)
-        for blob, wanted in needed.items():
-            self.unpack(job, blob, wanted)
-
-    def add(self, job: Job) -> None:
-        """Fetches the changes of all of a job's attempts. A later attempt's file wins."""
-        if not job.refresh().ended:
-            raise Conflict(f"job {job.id} is {job.state}", "fetch it again when it has ended", "conflict")
-        if job.info.get("files_deleted_at"):
-            raise NotFound(f"the files of job {job.id} were deleted", "submit it again", "not_found")
-        try:
-            await_files(self.client, job)
-        except Conflict as problem:
-            self.missing.append(str(problem))
-        if job.state != "succeeded":
-            log.warning("job %s did not succeed, so its files may be incomplete", job.id)
-        writer: dict[str, int] = {}
-        for attempt in reversed(job.info.get("attempts") or []):
-            number, deliveries = attempt["number"], attempt.get("deliveries") or []
-            if attempt.get("started_at") and not attempt.get("usage") and not deliveries:
-                log.warning("attempt %d of job %s ended without saving its files", number, job.id)
-            for d in sorted(deliveries, key=lambda d: (len(d["assignment_id"]), d["assignment_id"])):  # by rank
-                if d.get("problem"):
-                    self.missing.append(f"job {job.id}: {d['problem']}")
-                if d.get("changes"):
-                    self.apply(job, [e for e in self.manifest(job, d["changes"]["tree"]) if writer.setdefault(e.path, number) == number])
+        _warn("the job deleted or renamed %s; a fetch deletes nothing", deleted)
+        _warn("changed or deleted since an earlier fetch, and not fetched again: %s", undone)
+        if needed:
+            self.choose_times(changes)
+        for (_, blob), (job, wanted) in needed.items():
+            try:
+                self.unpack(job, blob, wanted)
+            except NotFound as problem:
+                self.listing.missing.append(str(problem))
 
 
-def _copy(content: IO[bytes] | None, e: _Entry, to: Path) -> None:
+def _copy(content: IO[bytes], e: _Entry, to: Path) -> None:
     digest = hashlib.sha256()
     with open(to, "xb", opener=lambda name, flags: os.open(name, flags, e.mode & 0o777)) as f:
-        if content is not None:
-            content.read(max(0, e.offset - content.tell()))
-            for left in range(e.size, 0, -(1 << 20)):
-                piece = content.read(min(left, 1 << 20))
-                digest.update(piece)
-                f.write(piece)
+        for left in range(e.size, 0, -(1 << 20)):
+            piece = content.read(min(left, 1 << 20))
+            digest.update(piece)
+            f.write(piece)
     if digest.hexdigest() != e.version:
         raise EntropyError(f"the stored content of {e.path!r} is corrupt", "restore it with entropy backup --repair")
 
 
-def fetch(client: Client, whole: Job, jobs: Sequence[Job], directory: Path) -> list[Path]:
+def _own_directory(client: Client, job: Job) -> Path:
+    """Returns the directory of a --here job. Another user's or host's job must not choose where this process writes."""
+    if os.path.isdir(_here(job)):
+        who, machine = client.call("GET", "/v1/session"), Path("/etc/machine-id")
+        host = f"entropy directory {socket.gethostname()} ".encode() + (machine.read_bytes() if os.access(machine, os.R_OK) else b"")
+        local = os.path.samefile(".", _here(job)) or hashlib.sha256(host).hexdigest()[:24] == job.info["spec"]["here"]["dir"].get("host")
+        if local and (who["role"] == "job" or f"{who['role']}:{who.get('name', '')}" == job.info.get("principal")):
+            return Path(_here(job))
+    raise InvalidRequest(f"job {job.id} has no directory of yours on this host", "pass a directory to fetch()", "invalid")
+
+
+def fetch(client: Client, whole: Job, jobs: Sequence[Job], directory: str | os.PathLike[str] | None) -> list[Path]:
     """Fetches the jobs, which are either ``whole`` itself or its members."""
     info = whole.refresh().info
-    if not info["spec"].get("project") or info["spec"].get("batch"):
+    if not (info["spec"].get("project") or _here(whole)) or info["spec"].get("batch"):
         raise InvalidRequest(f"job {whole.id} was not submitted with a project", "use download() for its artifacts", "invalid")
     if any(job.info.get("array") for job in jobs):
         raise InvalidRequest(f"{whole.id} is an array", "call fetch() on its JobArray", "invalid")
     if info.get("cancel_requested"):
         whole.wait()
-    run = _Fetch(client, directory, _milliseconds(info["created_at"]))
-    try:
-        for job in jobs:
-            try:
-                run.add(job)
-            except (Conflict, NotFound) as problem:
-                run.missing.append(str(problem))
-    finally:
-        run.save_record()
-        if run.moved:
-            log.warning("moved earlier results to %s%s", ", ".join(map(repr, run.moved[:5])), " and more" if run.moved[5:] else "")
-    if run.missing:
-        raise EntropyError("the fetch is incomplete: " + "; ".join(run.missing[:5]), "all other files were written")
-    if not run.projects:
+    listing, written = _Listing(client), []
+    if info["spec"].get("project"):
+        listing.add(whole, jobs)
+    for text in list(listing.conflicts)[:8]:
+        log.warning("%s", text)
+    changes = listing.changes()
+    if changes:
+        target = _own_directory(client, whole) if directory is None else Path(directory)
+        run = _Fetch(listing, target, _milliseconds(info["created_at"]))
+        try:
+            run.apply(changes)
+        finally:
+            run.save_record()
+            _warn("moved earlier versions to %s", run.moved)
+            _warn("the replaced results are still stored: %s", list(run.recoverable))
+        written = [target / path for path in run.written]
+    elif _ran_in_place(whole) or any(_ran_in_place(job) for job in jobs if "spec" in job.info):
+        log.warning("job %s ran in %s itself, so there is nothing to fetch", whole.id, _here(whole))
+    elif not listing.missing:
         log.warning("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", whole.id)
-    return [directory / path for path in run.written]
+    if listing.missing:
+        raise EntropyError("the fetch is incomplete: " + "; ".join(listing.missing[:5]), "all other files were written")
+    return written

@@ -347,10 +347,11 @@ class Job:
                 raise NotFound("job %s has no artifact %r" % (self.id, name), "its artifacts: %s" % (", ".join(sorted(found)[:10]) or "none"), "not_found")
         return files.download(self._client.transport, self.id, [found[name] for name in wanted], Path(directory), attempt)
 
-    def fetch(self, directory: "str | os.PathLike[str]") -> List[Path]:
+    def fetch(self, directory: "str | os.PathLike[str] | None" = None) -> List[Path]:
         """Writes what the finished job wrote in its project into a directory, and returns the paths.
-        It replaces only files that you have not edited, and logs a warning for the others."""
-        return fetch(self._client, self, [self], Path(directory))
+        It replaces only files that you have not edited, and logs a warning for the others.
+        For a job that you submitted on this host with ``--here``, the default is its own directory."""
+        return fetch(self._client, self, [self], directory)
 
     # What can be done to it.
 

@@ -3,13 +3,14 @@
 import json
 import os
 import pathlib
+import subprocess
 import tempfile
 import unittest
 from unittest import mock
 
-from fabric import PATIENCE, Fabric
+from fabric import PATIENCE, PROGRAM, Fabric
 
-from entropy_fabric import Client, InvalidRequest
+from entropy_fabric import Client, InvalidRequest, Job
 
 lab: Fabric
 client: Client
@@ -56,6 +57,29 @@ class TestProjects(unittest.TestCase):
         self.assertFalse((self.project / f"job-{first.number}.files/state").exists())  # the second job started from it
         sweep = client.map(["sh", "-c", "ls | grep job- || echo {} >score-{}"], ["x", "y"], project=self.project).wait(PATIENCE)
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
+
+    def test_fetch_brings_a_chain_into_its_own_directory(self) -> None:
+        self.write({"raw": "raw", "notes": "mine", "code": "1"})
+
+        def here(script: str, *flags: str) -> Job:
+            command = [os.path.abspath(PROGRAM), "submit", "--here", "--no-retry", *flags, "--", "sh", "-c", script]
+            done = subprocess.run(command, env=lab.environment, cwd=self.project, check=True, capture_output=True, text=True)
+            return client.job(done.stdout.strip()).wait(PATIENCE)
+
+        train = here("cp data model", "--after", here("mv raw data", "--project", ".").id)
+        self.write({"code": "2"})
+        with self.assertLogs("entropy_fabric", "WARNING") as logs:
+            self.assertEqual(sorted(train.fetch()), [self.project / "data", self.project / "model"])
+            self.assertLess((self.project / "model").stat().st_mtime_ns, (self.project / "code").stat().st_mtime_ns)
+            better = here("printf better >model", "--project", ".")
+            better.fetch()
+            crashed = here(": >model; : >notes; false", "--project", ".")
+            crashed.fetch()
+            self.assertEqual(here("touch direct").fetch(), [])
+        for text in ("deleted or renamed 'raw'", f"entropy fetch {train.number} -O", "nothing to fetch"):
+            self.assertIn(text, str(logs.output))
+        kept = {path.relative_to(self.project).as_posix(): path.read_text() for path in self.project.glob("job-*/[!.]*")}
+        self.assertEqual(kept, {f"job-{better.number}.files/model": "better", f"job-{crashed.number}.before.files/notes": "mine"})
 
     def test_fetch_reports_a_job_without_changes(self) -> None:
         self.write({"code": "unchanged"})

@@ -2,6 +2,7 @@ package retention
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -37,14 +38,26 @@ func (k *Keeper) EmptyTrash(ctx context.Context, now time.Time) error {
 func (k *Keeper) ExpireChanges(ctx context.Context, now time.Time) error {
 	var hashes []string
 	trees := treeSet{}
+	expire := func(d *entropy.FileDelivery) {
+		if d != nil && d.Changes != nil && !now.Before(d.ExpiresAt) && k.store.Has(d.Changes.SHA256) {
+			hashes = append(hashes, d.Changes.SHA256)
+			trees.add(d.Changes.SHA256)
+		}
+	}
+	long := map[entropy.JobID]uint64{} // the versions of jobs whose records have dropped attempts
 	err := k.journal.EachJob(ctx, func(_ int64, j *entropy.Job) {
 		for _, d := range j.Deliveries() {
-			if d.Changes != nil && !now.Before(d.ExpiresAt) && k.store.Has(d.Changes.SHA256) {
-				hashes = append(hashes, d.Changes.SHA256)
-				trees.add(d.Changes.SHA256)
-			}
+			expire(&d)
+		}
+		if j.Spec.Project != nil && j.Spec.Batch == nil && j.Attempt > entropy.MaxAttemptsKept {
+			long[j.ID] = j.Version
 		}
 	})
+	for id, version := range long {
+		if err == nil {
+			err = k.eachDelivery(ctx, id, version, expire)
+		}
+	}
 	if err != nil || len(hashes) == 0 {
 		return err
 	}
@@ -53,6 +66,24 @@ func (k *Keeper) ExpireChanges(ctx context.Context, now time.Time) error {
 		return err
 	}
 	return k.store.Trash(hashes)
+}
+
+// eachDelivery calls f with the delivery, or nil, of each of a job's events that may report the arrival of files.
+func (k *Keeper) eachDelivery(ctx context.Context, id entropy.JobID, version uint64, f func(*entropy.FileDelivery)) error {
+	const page = 1000
+	for first := uint64(1); first <= version; first += page {
+		events, err := k.journal.JobEvents(ctx, id, first, first+page-1)
+		if err != nil {
+			return err
+		}
+		for _, e := range events {
+			var attrs entropy.JobAttrs
+			if e.Type == entropy.JobEvidence && json.Unmarshal(e.Attrs, &attrs) == nil {
+				f(attrs.Delivery)
+			}
+		}
+	}
+	return nil
 }
 
 // keepUsed deletes from a set of hashes those that a job, a schedule or an array still uses.

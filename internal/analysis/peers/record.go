@@ -70,7 +70,7 @@ func failure(j *entropy.Job, t *entropy.Attempt) bool {
 	case t.End == entropy.EndSucceeded:
 		return raised(j)
 	case t.End == entropy.EndReleased:
-		return t.Message != "" && !slurm.IsLockWait(t.Message)
+		return t.Message != "" && !slurm.IsLockWait(t.Message) && !slurm.IsTransitWait(t.Message)
 	case t.End == entropy.EndFailed && t.Reason != entropy.ReasonWorkerError:
 		return t.Reason == entropy.ReasonExit || t.Reason == entropy.ReasonArtifact || t.Reason == entropy.ReasonPolicy
 	}

@@ -9,9 +9,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -23,7 +25,7 @@ const (
 	untouchable = "other" // unreadable, a special file, or below a link or a file
 )
 
-func versionOf(e *tree.Entry) string {
+func versionOf(e *shipped.Entry) string {
 	switch e.Kind {
 	case tree.Dir:
 		return isDir
@@ -33,26 +35,41 @@ func versionOf(e *tree.Entry) string {
 	return e.SHA256
 }
 
-// change is one entry that a job wrote.
-type change struct {
-	*tree.Entry
-	job     string // its name
-	ended   int64  // in Unix milliseconds
-	retried int64  // when the job was submitted, if it is a retry
-	given   string // the version in the job's project
+// Directory decides where fetched files go in the user's directory, and records them. It never writes through a link.
+type Directory struct {
+	root   *os.Root
+	record *record
+	dirs   map[string]bool // paths that are known to be directories
+
+	submitted int64                                                    // when the fetched job was submitted, in Unix milliseconds
+	recovery  func(ctx context.Context, name string, f fetched) string // see recovery.command
+
+	written, replaced, moved, saved, recoverable, aside []string
 }
 
-// directory decides where changes go in the user's directory. It never writes through a link.
-type directory struct {
-	root      *os.Root
-	record    *record
-	submitted int64           // when the fetched job was submitted, in Unix milliseconds
-	dirs      map[string]bool // paths that are known to be directories
-
-	written, replaced, moved, aside []string
+// OpenDirectory opens a directory, which it creates if necessary.
+func OpenDirectory(dir string) (*Directory, error) {
+	dir, err := filepath.Abs(dir)
+	if err = cmp.Or(err, os.MkdirAll(dir, 0o755)); err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(dir)
+	return &Directory{root: root, record: readRecord(dir), dirs: map[string]bool{}}, err
 }
 
-func (d *directory) version(ctx context.Context, name string) string {
+// Close saves the record. An error deserves only a warning.
+func (d *Directory) Close() error {
+	defer d.root.Close()
+	if err := d.record.save(); err != nil {
+		return fmt.Errorf("cannot record the fetch, so later results may not replace these: %w", err)
+	}
+	return nil
+}
+
+func (d *Directory) version(ctx context.Context, name string) string {
 	if name == "." || d.dirs[name] {
 		return isDir
 	}
@@ -78,7 +95,7 @@ func (d *directory) version(ctx context.Context, name string) string {
 		}
 	default:
 		if target, err := os.Readlink(local); err == nil {
-			return versionOf(&tree.Entry{Kind: tree.Link, Target: filepath.ToSlash(target)})
+			return versionOf(&shipped.Entry{Kind: tree.Link, Target: filepath.ToSlash(target)})
 		}
 	}
 	return untouchable
@@ -86,29 +103,39 @@ func (d *directory) version(ctx context.Context, name string) string {
 
 // unedited reports whether a change may replace the local version: the job started from that version, or it is the
 // result of a job that had ended before this one was submitted.
-func (d *directory) unedited(c *change, local string) bool {
-	if f := d.record.latest[c.Path]; f.version == local {
-		return f.ended <= max(d.submitted, c.retried)
+func (d *Directory) unedited(c *change, local string) bool {
+	f, submitted := d.record.latest[c.Path], d.submitted
+	if f.version != local {
+		return c.startedFrom(local)
 	}
-	return local == c.given && local != isDir
+	if c.from.Spec.RetryOf != "" {
+		submitted = max(submitted, c.from.CreatedAt.UnixMilli())
+	}
+	return f.ended <= c.At.UnixMilli() && (f.ended <= submitted || c.from.Spec.Here != nil && c.startedFrom(local))
+}
+
+// undone reports whether a change was fetched before, and the user has changed or deleted the file since.
+func (d *Directory) undone(ctx context.Context, c *change) bool {
+	f := d.record.latest[c.Path]
+	return f.version == versionOf(&c.Entry) && f.ended == c.At.UnixMilli() && d.version(ctx, c.Path) != f.version
 }
 
 // maxAsides limits the directories that one job's conflicting files can take.
 const maxAsides = 100
 
 // choose returns the folder in which a change belongs, which is "" unless it conflicts, and the version that is there.
-func (d *directory) choose(ctx context.Context, c *change) (folder, local string, _ error) {
-	if local = d.version(ctx, c.Path); local == absent || local == versionOf(c.Entry) || d.unedited(c, local) {
+func (d *Directory) choose(ctx context.Context, c *change) (folder, local string, _ error) {
+	if local = d.version(ctx, c.Path); local == absent || local == versionOf(&c.Entry) || d.unedited(c, local) {
 		return "", local, nil
 	}
-	return d.chooseAside(ctx, c.job, c.Path, versionOf(c.Entry))
+	return d.chooseAside(ctx, "job-"+c.Job(), c.Path, versionOf(&c.Entry))
 }
 
 // chooseAside returns the first of a job's folders in which a path is free or has the given version, and the version that is there.
-func (d *directory) chooseAside(ctx context.Context, job, name, version string) (folder, local string, _ error) {
+func (d *Directory) chooseAside(ctx context.Context, owner, name, version string) (folder, local string, _ error) {
 	for n := 1; n <= maxAsides && ctx.Err() == nil; n++ {
-		if folder = "job-" + job + ".files"; n > 1 {
-			folder = fmt.Sprintf("job-%s.%d.files", job, n)
+		if folder = owner + ".files"; n > 1 {
+			folder = fmt.Sprintf("%s.%d.files", owner, n)
 		}
 		if local = d.version(ctx, path.Join(folder, name)); local == absent || local == version {
 			return folder, local, nil
@@ -118,39 +145,39 @@ func (d *directory) chooseAside(ctx context.Context, job, name, version string) 
 }
 
 // has reports whether a change is already in its place.
-func (d *directory) has(ctx context.Context, c *change) bool {
+func (d *Directory) has(ctx context.Context, c *change) bool {
 	folder, local, err := d.choose(ctx, c)
-	if err != nil || local != versionOf(c.Entry) {
+	if err != nil || local != versionOf(&c.Entry) {
 		return false
 	}
 	d.note(c, folder)
 	return true
 }
 
-func (d *directory) note(c *change, folder string) {
-	if folder == "" {
-		d.record.add(c.Path, fetched{versionOf(c.Entry), c.job, c.ended})
-	} else {
+func (d *Directory) note(c *change, folder string) {
+	if folder != "" {
 		d.aside = append(d.aside, path.Join(folder, c.Path))
+	} else if folderOf(c.Path) == "" {
+		d.record.add(c.Path, fetched{versionOf(&c.Entry), c.At.UnixMilli(), "job-" + c.Job(), c.from.ID, c.Failed})
 	}
 }
 
 // place moves a complete temporary file to where its change belongs. It looks at the local file only now, because the
 // user may have edited it during the download.
-func (d *directory) place(ctx context.Context, c *change, temporary string) error {
+func (d *Directory) place(ctx context.Context, c *change, temporary string) error {
 	folder, local, err := d.choose(ctx, c)
 	name := path.Join(folder, c.Path)
-	if err == nil && local != absent && local != c.given && local != versionOf(c.Entry) {
-		err = d.keepEarlierResult(ctx, c.Path)
+	if err == nil && local != absent && local != versionOf(&c.Entry) {
+		err = d.keepReplaced(ctx, c, local)
 	}
 	if err == nil {
-		err = d.move(ctx, temporary, folder, c.Path)
+		err = d.move(ctx, temporary, name)
 	}
 	if err != nil {
 		_ = d.root.Remove(temporary)
 		return err
 	}
-	if d.note(c, folder); local == versionOf(c.Entry) {
+	if d.note(c, folder); local == versionOf(&c.Entry) {
 		return nil
 	}
 	if d.written = append(d.written, name); local != absent {
@@ -159,25 +186,52 @@ func (d *directory) place(ctx context.Context, c *change, temporary string) erro
 	return nil
 }
 
-// keepEarlierResult moves a fetched file to the folder of the job that wrote it, because it may be the only copy.
-func (d *directory) keepEarlierResult(ctx context.Context, name string) error {
-	f := d.record.latest[name]
-	folder, _, err := d.chooseAside(ctx, f.job, name, f.version)
+// keepReplaced makes sure that the version that a change replaces can be recovered. Only a file of the user's that a
+// successful job has rewritten is simply replaced, as in a local run.
+func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) error {
+	f := d.record.latest[c.Path]
+	switch {
+	case f.version != local && !c.Failed:
+		return nil
+	case f.version != local:
+		return d.moveAside(ctx, "job-"+c.Job()+".before", c.Path, local, &d.saved)
+	case f.from != "" && c.startedFrom(local) && (f.failed || !c.Failed):
+		if command := d.recovery(ctx, c.Path, f); command != "" {
+			if !slices.Contains(d.recoverable, command) {
+				d.recoverable = append(d.recoverable, command)
+			}
+			return nil
+		}
+	}
+	return d.moveAside(ctx, f.owner, c.Path, local, &d.moved)
+}
+
+// moveAside moves a file to one of a job's folders, and adds its new path to a list.
+func (d *Directory) moveAside(ctx context.Context, owner, name, version string, list *[]string) error {
+	folder, _, err := d.chooseAside(ctx, owner, name, version)
 	if err == nil {
-		err = d.move(ctx, name, folder, name)
+		err = d.move(ctx, name, path.Join(folder, name))
 	}
 	if err == nil {
-		d.moved = append(d.moved, path.Join(folder, name))
+		*list = append(*list, path.Join(folder, name))
 	}
 	return err
+}
+
+// folderOf returns the job's folder that a path is in, or "".
+func folderOf(name string) string {
+	top, _, below := strings.Cut(name, "/")
+	if below && strings.HasSuffix(top, ".files") && (strings.HasPrefix(top, "job-") || strings.HasPrefix(top, "slurm-")) {
+		return top
+	}
+	return ""
 }
 
 // ignoreAll is the .gitignore of a job's folder, whose files must be neither shipped nor committed.
 const ignoreAll = "*\n"
 
-// move renames a file to a path in a job's folder or, if folder is "", in the directory itself.
-func (d *directory) move(ctx context.Context, from, folder, name string) error {
-	to := path.Join(folder, name)
+// move renames a file, and creates the directories for it.
+func (d *Directory) move(ctx context.Context, from, to string) error {
 	if !d.dirs[path.Dir(to)] {
 		if err := d.root.MkdirAll(path.Dir(to), 0o755); err != nil {
 			return err
@@ -186,14 +240,14 @@ func (d *directory) move(ctx context.Context, from, folder, name string) error {
 	if err := d.root.Rename(from, to); err != nil {
 		return err
 	}
-	if ignore := folder + "/.gitignore"; folder != "" && d.version(ctx, ignore) == absent {
+	if ignore := folderOf(to) + "/.gitignore"; folderOf(to) != "" && d.version(ctx, ignore) == absent {
 		return d.root.WriteFile(ignore, []byte(ignoreAll), 0o644)
 	}
 	return nil
 }
 
 // temporary returns an unused name in the nearest existing directory above a path, which may be a mount point.
-func (d *directory) temporary(name string) string {
+func (d *Directory) temporary(name string) string {
 	for name = path.Dir(name); name != "." && !d.dirs[name]; {
 		name = path.Dir(name)
 	}
@@ -201,7 +255,7 @@ func (d *directory) temporary(name string) string {
 }
 
 // allowed reports whether an entry, and a link's target, are inside the directory and outside .git.
-func allowed(e *tree.Entry) bool {
+func allowed(e *shipped.Entry) bool {
 	inside := func(name string) bool {
 		return filepath.IsLocal(name) && filepath.ToSlash(name) == name && !InGit(name)
 	}

@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/flush"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -21,7 +23,31 @@ type download struct {
 	job     entropy.JobID
 	blob    tree.Blob
 	changes []*change // by offset
+	size    int64     // how much of the blob they need
 }
+
+// group combines consecutive changes that one pass over a blob can provide.
+func group(changes []*change) (all []download) {
+	var end int64
+	for _, c := range changes {
+		part := cmp.Or(c.Source, new(shipped.Source))
+		if n := len(all); n == 0 || all[n-1].blob != c.Blob() || part.Offset < end {
+			all = append(all, download{job: c.from.ID, blob: c.Blob()})
+		}
+		d := &all[len(all)-1]
+		end = part.Offset + part.Size
+		d.changes, d.size = append(d.changes, c), end
+	}
+	return all
+}
+
+// remote reads the changes that the control plane stores.
+type remote struct {
+	service  entropy.Service
+	progress func(files, bytes int64)
+}
+
+func newRemote(service entropy.Service) *remote { return &remote{service, func(_, _ int64) {}} }
 
 // blobReader reads a blob from the control plane.
 type blobReader struct {
@@ -43,11 +69,11 @@ func interrupted(err error) error {
 	return entropy.Errorf(entropy.CodeUnavailable, "the download was interrupted: %v", err).WithHint("fetch the job again")
 }
 
-func (f *fetcher) readBlob(ctx context.Context, id entropy.JobID, sum string, read func(*blobReader) error) error {
+func (s *remote) readBlob(ctx context.Context, id entropy.JobID, sum string, read func(*blobReader) error) error {
 	if sum == "" {
 		return read(new(blobReader))
 	}
-	body, err := f.service.ArchiveArtifacts(ctx, entropy.ArtifactQuery{JobID: id, Changes: true, Names: []string{sum}})
+	body, err := s.service.ArchiveArtifacts(ctx, entropy.ArtifactQuery{JobID: id, Changes: true, Names: []string{sum}})
 	if err != nil {
 		return err
 	}
@@ -56,19 +82,18 @@ func (f *fetcher) readBlob(ctx context.Context, id entropy.JobID, sum string, re
 	if _, err := archive.Next(); err != nil {
 		return interrupted(err)
 	}
-	return read(&blobReader{from: archive, progress: f.progress})
+	return read(&blobReader{from: archive, progress: s.progress})
 }
 
-func (f *fetcher) manifest(ctx context.Context, id entropy.JobID, sum string) (m *tree.Manifest, err error) {
-	err = f.readBlob(ctx, id, sum, func(r *blobReader) (err error) { m, err = tree.Read(r, sum); return err })
+func (s *remote) manifest(ctx context.Context, id entropy.JobID, sum string) (m *tree.Manifest, err error) {
+	err = s.readBlob(ctx, id, sum, func(r *blobReader) (err error) { m, err = tree.Read(r, sum); return err })
 	return m, err
 }
 
 func (f *fetcher) downloadAll(ctx context.Context) error {
 	files, size := 0, int64(0)
 	for _, d := range f.downloads {
-		last := d.changes[len(d.changes)-1]
-		files, size = files+len(d.changes), size+last.Offset+last.Size
+		files, size = files+len(d.changes), size+d.size
 	}
 	if f.Begin != nil {
 		f.progress = f.Begin(files, size)
@@ -103,8 +128,9 @@ func (f *fetcher) writeBatch(ctx context.Context, batch []*change, r *blobReader
 			continue
 		}
 		var file *os.File
-		if file, err = f.dir.root.OpenFile(names[i], os.O_WRONLY|os.O_CREATE|os.O_EXCL, os.FileMode(c.Mode).Perm()); err == nil {
-			files, err = append(files, file), r.copyFile(file, c.Entry, buf)
+		if file, err = f.dir.root.OpenFile(names[i], os.O_WRONLY|os.O_CREATE|os.O_EXCL, os.FileMode(c.Source.Mode).Perm()); err == nil {
+			files, err = append(files, file), r.copyFile(file, c.Source, buf)
+			_ = f.dir.root.Chtimes(names[i], time.Time{}, c.dated) // some file systems do not allow setting times
 		}
 	}
 	for i, flushErr := range flush.Files(files) {
@@ -121,7 +147,7 @@ func (f *fetcher) writeBatch(ctx context.Context, batch []*change, r *blobReader
 }
 
 // copyFile skips to a file's content, copies it and verifies it.
-func (r *blobReader) copyFile(to io.Writer, e *tree.Entry, buf []byte) error {
+func (r *blobReader) copyFile(to io.Writer, e *shipped.Source, buf []byte) error {
 	if e.Size == 0 {
 		return nil
 	}
@@ -133,7 +159,7 @@ func (r *blobReader) copyFile(to io.Writer, e *tree.Entry, buf []byte) error {
 		return err
 	}
 	if hex.EncodeToString(h.Sum(nil)) != e.SHA256 {
-		return entropy.Errorf(entropy.CodeInvalid, "the stored content of %q is corrupt", e.Path).
+		return entropy.Errorf(entropy.CodeInvalid, "the stored content of %q is corrupt", e.Name).
 			WithHint("restore it on the control plane's host with entropy backup --repair")
 	}
 	return nil

@@ -3,13 +3,12 @@ package changes
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -24,198 +23,185 @@ type Observer struct {
 
 // fetcher plans and runs one [Fetch].
 type fetcher struct {
-	Observer
-	service  entropy.Service
-	dir      *directory
-	projects map[string]map[string]string // the version of each path, by project
-	progress func(files, bytes int64)
-
+	*listing
+	dir       *Directory
 	downloads []download
-	found     bool     // some job has changes
-	refused   []string // entries that are not allowed
-	missing   error    // the first reason why the fetch is incomplete
+
+	refused []string // entries that are not allowed
+	deleted []string // local files that a job deleted
+	undone  []string // files of earlier jobs that the user has fetched, and then changed or deleted
 }
 
-// Fetch writes the changes of a job, or of an array's members, into dir, and returns the paths that it wrote. It waits
-// for files in transit. If some changes are unavailable, it writes the others and returns an error.
+// Fetch writes the changes of a job, or of an array's members, into dir, and returns the paths that it wrote. For a
+// --here job, "" means its own directory. Fetch waits for files in transit. If some changes are unavailable, it writes the
+// others and returns an error.
 func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir string, o Observer) (written []string, _ error) {
-	if j.Spec.Project == nil || j.Spec.Batch != nil {
+	if j.Spec.Here == nil && (j.Spec.Project == nil || j.Spec.Batch != nil) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "job %s was not submitted with a project", shipped.Name(j)).
 			WithHint("download its artifacts with entropy artifacts get %s", j.ID)
 	}
-	j, err := awaitCancel(ctx, service, j, o.Notef)
+	if j.Spec.Project == nil {
+		o.Notef("job %s uses %s itself, so there is nothing to fetch", shipped.Name(j), j.Spec.Here.Dir.Path)
+		return nil, nil
+	}
+	j, err := AwaitCancel(ctx, service, j, o.Notef)
 	if err != nil {
 		return nil, err
 	}
-	jobs, err := members(ctx, service, j)
-	if err != nil {
+	f := &fetcher{listing: newListing(service, o)}
+	if err := f.add(ctx, j); err != nil {
 		return nil, err
 	}
-	d, err := openDirectory(dir, j.CreatedAt)
-	if err != nil {
+	switch {
+	case len(f.own)+len(f.inherited) > 0:
+	case f.missing != nil:
+		return nil, f.missing
+	case f.inPlace:
+		o.Notef("job %s ran in %s itself, so there is nothing to fetch", shipped.Name(j), j.Spec.Here.Dir.Path)
+		return nil, nil
+	case f.stored == nil:
+		o.Notef("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", shipped.Name(j))
+		return nil, nil
+	default:
+		o.Notef("job %s has no changes to fetch", shipped.Name(j))
+		return nil, nil
+	}
+	return f.run(ctx, j, dir)
+}
+
+func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) (written []string, err error) {
+	if dir == "" && j.Spec.Here != nil {
+		if dir = OwnDirectory(j); dir == "" || !isOwnJob(ctx, f.service, j) {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "job %s was submitted by another user or on another host, or its directory %s is gone; "+
+				"choose a directory, as with -O", shipped.Name(j), j.Spec.Here.Dir.Path)
+		}
+	}
+	if f.dir, err = OpenDirectory(dir); err != nil {
 		return nil, err
 	}
-	defer d.root.Close()
-	f := &fetcher{Observer: o, service: service, dir: d, projects: map[string]map[string]string{}, progress: func(_, _ int64) {}}
-	if !j.State.Terminal() {
-		f.lack(notEnded(j))
-	} else if j.Array != nil && len(jobs) < j.Array.Count {
-		f.Notef("warning: %d of %d members never started or were pruned", j.Array.Count-len(jobs), j.Array.Count)
-	}
-	for i := 0; i < len(jobs) && err == nil; i++ {
-		err = f.planJob(ctx, jobs[i])
+	f.dir.submitted, f.dir.recovery = j.CreatedAt.UnixMilli(), (&recovery{remote: newRemote(f.service)}).command
+	needed, err := f.plan(ctx, j.Spec.Here != nil && sameFile(dir, j.Spec.Here.Dir.Path))
+	if err == nil && len(needed) > 0 {
+		err = f.chooseTimes(ctx, needed)
 	}
 	if err == nil {
+		f.downloads = group(needed)
 		err = f.downloadAll(ctx)
 	}
-	if err = cmp.Or(err, f.missing); err == nil && !f.found {
-		f.Notef("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", shipped.Name(j))
-	}
-	f.summarize(jobs)
-	return d.written, err
+	f.summarize()
+	return f.dir.written, cmp.Or(err, f.missing)
 }
 
-func notEnded(j *entropy.Job) error {
-	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; fetch it again when it has ended", shipped.Name(j), j.State)
+// OwnDirectory returns the directory of a --here job if it is the current one, as ".", or exists on this host and was
+// submitted from here. Otherwise it returns "".
+func OwnDirectory(j *entropy.Job) string {
+	dir := j.Spec.Here.Dir
+	if sameFile(".", dir.Path) {
+		return "."
+	}
+	if local, err := dirid.Of(dir.Path); err != nil || local.Host != dir.Host {
+		return ""
+	}
+	return dir.Path
 }
 
-func openDirectory(dir string, submitted time.Time) (*directory, error) {
-	dir, err := filepath.Abs(dir)
-	if err = cmp.Or(err, os.MkdirAll(dir, 0o755)); err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
-	}
-	if err != nil {
-		return nil, err
-	}
-	root, err := os.OpenRoot(dir)
-	return &directory{root: root, record: readRecord(dir), submitted: submitted.UnixMilli(), dirs: map[string]bool{}}, err
+func sameFile(a, b string) bool {
+	x, xErr := os.Stat(a)
+	y, yErr := os.Stat(b)
+	return xErr == nil && yErr == nil && os.SameFile(x, y)
 }
 
-// lack records why some changes cannot be fetched. It ignores nil.
-func (f *fetcher) lack(err error) {
-	if f.missing == nil {
-		f.missing = err
-	} else if err != nil {
-		f.Notef("warning: %v", err)
+// isOwnJob reports whether the caller submitted a job. Another user's job must not choose where this process writes.
+func isOwnJob(ctx context.Context, service entropy.Service, j *entropy.Job) bool {
+	client, ok := service.(interface {
+		Session(ctx context.Context) (entropy.SessionInfo, error)
+	})
+	if !ok {
+		return entropy.PrincipalFrom(ctx).String() == j.Principal
 	}
+	who, err := client.Session(ctx)
+	return err == nil && (who.Role == entropy.RoleJob || entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal)
 }
 
-// planJob plans the changes of all of a job's attempts. As in a local rerun, a later attempt's file wins.
-func (f *fetcher) planJob(ctx context.Context, j *entropy.Job) error {
-	if !j.State.Terminal() {
-		f.missing = cmp.Or(f.missing, notEnded(j))
-		return nil
-	}
-	j, err := Await(ctx, f.service, j, f.Notef)
-	if err != nil {
-		return err
-	}
-	if f.lack(cmp.Or(j.CheckFiles(), CheckArrived(j))); j.FilesDeletedAt != nil {
-		return nil
-	}
-	writer := map[string]int{} // the last attempt that wrote each path
-	for _, t := range slices.Backward(j.Attempts) {
-		if t.StartedAt != nil && t.Usage == nil && len(t.Deliveries) == 0 {
-			f.Notef("warning: %s", shipped.Unsaved(j, &t))
-		}
-		byRank := func(a, b entropy.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
-		for _, d := range slices.SortedFunc(slices.Values(t.Deliveries), byRank) {
-			if d.Problem != "" {
-				f.lack(fmt.Errorf("job %s on worker %s: %s", shipped.Name(j), WorkerOf(&t, d.AssignmentID), d.Problem))
-			}
-			if d.Changes == nil {
-				continue
-			}
-			last := func(name string) bool { writer[name] = max(writer[name], t.Number); return writer[name] == t.Number }
-			if err := f.planTree(ctx, j, d.Changes, last); entropy.ErrorCode(err) == entropy.CodeNotFound {
-				f.lack(err)
-			} else if err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// planTree creates the wanted directories of a tree, and plans the downloads of the other entries that are missing.
-func (f *fetcher) planTree(ctx context.Context, j *entropy.Job, t *entropy.Tree, wanted func(string) bool) error {
-	m, err := f.manifest(ctx, j.ID, t.SHA256)
-	if err != nil {
-		return err
-	}
-	given, err := f.project(ctx, j)
-	if err != nil {
-		return err
-	}
-	f.found = true
-	byBlob := make([][]*change, 1+len(m.Blobs)) // links and empty files come first
-	for i := range m.Entries {
-		c := &change{Entry: &m.Entries[i], job: shipped.Name(j), ended: j.FinishedAt.UnixMilli(), given: given[m.Entries[i].Path]}
-		if j.Spec.RetryOf != "" {
-			c.retried = j.CreatedAt.UnixMilli()
-		}
+// plan creates the directories, and returns the other changes that have not arrived. If keepUndone is true, it leaves out
+// the files of earlier jobs that the user has changed or deleted since fetching them.
+func (f *fetcher) plan(ctx context.Context, keepUndone bool) (needed []*change, err error) {
+	for _, c := range f.changes() {
 		switch {
-		case !wanted(c.Path):
-		case !allowed(c.Entry):
+		case !allowed(&c.Entry):
 			f.refused = append(f.refused, c.Path)
+		case c.Kind == shipped.Gone:
+			if local := f.dir.version(ctx, c.Path); local != absent && local != isDir {
+				f.deleted = append(f.deleted, c.Path)
+			}
 		case c.Kind == tree.Dir:
 			if f.dir.version(ctx, c.Path) == absent {
 				err = cmp.Or(err, f.dir.root.MkdirAll(c.Path, 0o755))
 			}
-		case f.dir.has(ctx, c):
-		case c.Size == 0:
-			byBlob[0] = append(byBlob[0], c)
-		default:
-			byBlob[1+c.Blob] = append(byBlob[1+c.Blob], c)
+		case keepUndone && c.Job() != shipped.Name(c.from) && f.dir.undone(ctx, c):
+			f.undone = append(f.undone, c.Path+" (job "+c.Job()+")")
+		case !f.dir.has(ctx, c):
+			needed = append(needed, c)
 		}
 	}
-	for i, b := range slices.Concat([]tree.Blob{{}}, m.Blobs) {
-		if len(byBlob[i]) > 0 {
-			f.downloads = append(f.downloads, download{j.ID, b, byBlob[i]})
-		}
-	}
-	return err
+	return needed, err
 }
 
-// project returns the version of each path in a job's project.
-func (f *fetcher) project(ctx context.Context, j *entropy.Job) (map[string]string, error) {
-	sum := j.Spec.Project.SHA256
-	if f.projects[sum] == nil {
-		m, err := f.manifest(ctx, j.ID, sum)
-		if err != nil {
-			return nil, err
+// chooseTimes sets the modification times of the needed files by this host's clock, in the order that they had in the job.
+// They end now, or before the first edit that the job did not see, so that make rebuilds what depends on that edit.
+func (f *fetcher) chooseTimes(ctx context.Context, needed []*change) error {
+	project, err := f.manifest(ctx, f.stored.ID, f.stored.Spec.Project.SHA256)
+	if err != nil {
+		return err
+	}
+	limit, edited := time.Now(), ""
+	for i := range project.Entries {
+		e := &project.Entries[i]
+		if e.Kind != tree.File {
+			continue
 		}
-		f.projects[sum] = make(map[string]string, len(m.Entries))
-		for i := range m.Entries {
-			f.projects[sum][m.Entries[i].Path] = versionOf(&m.Entries[i])
+		local := f.dir.version(ctx, e.Path)
+		if local == e.SHA256 || local == untouchable || f.wrote(e.Path, local) {
+			continue
+		}
+		if info, err := f.dir.root.Lstat(e.Path); err == nil && info.ModTime().Before(limit) {
+			limit, edited = info.ModTime(), e.Path
 		}
 	}
-	return f.projects[sum], nil
+	if edited != "" {
+		f.Notef("%s has changed since the job was submitted, so the fetched files are dated before that change", edited)
+	}
+	newestFirst := slices.SortedFunc(slices.Values(needed), func(a, b *change) int { return cmp.Compare(b.Modified, a.Modified) })
+	for i, c := range newestFirst {
+		if i == 0 || c.Modified != newestFirst[i-1].Modified {
+			limit = limit.Add(-time.Microsecond)
+		}
+		c.dated = limit
+	}
+	return nil
 }
 
-// summarize saves the record, and reports everything other than new files.
-func (f *fetcher) summarize(jobs []*entropy.Job) {
-	if err := f.dir.record.save(); err != nil {
-		f.Notef("warning: cannot record the fetch, so later results may not replace these: %v", err)
-	}
-	var failed, repeated []string
-	for _, j := range jobs {
-		if j.State.Terminal() && j.State != entropy.Succeeded {
-			failed = append(failed, shipped.Name(j))
-		}
-		if t := j.LastAttempt(); t != nil && len(j.Deliveries()) > len(t.Deliveries) {
-			repeated = append(repeated, shipped.Name(j))
-		}
+// summarize closes the directory, and reports everything other than new files.
+func (f *fetcher) summarize() {
+	if err := f.dir.Close(); err != nil {
+		f.Notef("warning: %v", err)
 	}
 	list := func(format string, names []string) {
 		if len(names) > 0 {
 			f.Notef(format, human.Some(names, 5))
 		}
 	}
-	list("warning: job %s did not succeed, so its files may be incomplete", failed)
-	list("job %s had several attempts; each file is from the last one that wrote it", repeated)
+	for _, text := range f.conflicts {
+		f.Notef("warning: %s", text)
+	}
+	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
+	list("job %s had several attempts; each file is from the last one that wrote it", f.repeated)
 	list("replaced %s", f.dir.replaced)
 	list("moved earlier results to %s", f.dir.moved)
+	list("the replaced results are still stored: %s", f.dir.recoverable)
+	list("kept your earlier versions as %s", f.dir.saved)
+	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get a file back, fetch the job that wrote it", f.undone)
+	list("warning: the job deleted or renamed %s; a fetch deletes nothing, so remove your copies before another job uses them", f.deleted)
 	list("warning: files that you or another job changed were kept; this job's versions are %s", f.dir.aside)
 	list("warning: skipped what leads into .git or outside the directory: %s", f.refused)
 }

@@ -32,8 +32,23 @@ func members(ctx context.Context, service entropy.Service, j *entropy.Job) ([]*e
 	return jobs, err
 }
 
-// awaitCancel waits for the end of a job that is being canceled, and returns its new record.
-func awaitCancel(ctx context.Context, service entropy.Service, j *entropy.Job, notef func(string, ...any)) (_ *entropy.Job, err error) {
+// CheckMembers returns an error if members of an array were pruned.
+func CheckMembers(j *entropy.Job) error {
+	if j.Array == nil {
+		return nil
+	}
+	pruned := int64(j.Array.Count)
+	for _, n := range j.Array.States {
+		pruned -= n
+	}
+	if pruned <= 0 {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeNotFound, "%d of the %d members of array %s were pruned, so their files are missing", pruned, j.Array.Count, shipped.Name(j))
+}
+
+// AwaitCancel waits for the end of a job that is being canceled, and returns its new record.
+func AwaitCancel(ctx context.Context, service entropy.Service, j *entropy.Job, notef func(string, ...any)) (_ *entropy.Job, err error) {
 	for poll := 0; err == nil && j.CancelRequested && !j.State.Terminal(); poll++ {
 		if poll == 0 {
 			notef("waiting for job %s to stop", shipped.Name(j))
@@ -45,20 +60,12 @@ func awaitCancel(ctx context.Context, service entropy.Service, j *entropy.Job, n
 	return j, err
 }
 
-// WorkerOf returns the worker that ran one of an attempt's assignments.
-func WorkerOf(t *entropy.Attempt, id entropy.AssignmentID) entropy.WorkerID {
-	if len(t.Members) > 0 {
-		return t.Members[t.Member(id)].WorkerID
-	}
-	return t.WorkerID
-}
-
 // Senders returns the workers from which a job's files are still in transit.
 func Senders(j *entropy.Job) (workers []entropy.WorkerID) {
 	for i := range j.Attempts {
 		for _, d := range j.Attempts[i].Deliveries {
 			if d.Pending && j.FilesDeletedAt == nil {
-				workers = append(workers, WorkerOf(&j.Attempts[i], d.AssignmentID))
+				workers = append(workers, shipped.WorkerOf(&j.Attempts[i], d.AssignmentID))
 			}
 		}
 	}

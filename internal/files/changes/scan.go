@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -26,20 +27,26 @@ import (
 // LeftBehind begins the note that names the files of a job without a project.
 const LeftBehind = "left behind and deleted: "
 
-// List holds the entries that a job wrote. A file's SHA256 is that of the version that the job was given, if any.
+// List holds the entries that a job wrote or deleted. A file is uploaded unless its content has the entry's SHA256.
 type List struct {
 	Entries []tree.Entry
-	Problem string // why the list is incomplete
+	Given   shipped.Index // what the entries replaced
+	Problem string        // why the list is incomplete
+	// Continued means that other jobs or attempts may start from the changes. They then include files with only a new
+	// mode or time, and are stored even if there are none.
+	Continued bool
 }
 
 // Start describes a working directory before its job ran.
 type Start struct {
-	Entries map[string]*tree.Entry // by path
-	Placed  time.Time              // see [collect.Wanted]
+	Entries   map[string]*tree.Entry // by path
+	Placed    time.Time              // see [collect.Wanted]
+	Continued bool                   // see [List]
 }
 
-// Scan lists the entries of dir that are new or were written, except environments, caches and .git.
+// Scan lists the entries of dir that are new, written or deleted, except environments, caches and .git.
 func Scan(dir string, start *Start) (l List) {
+	l.Continued = start.Continued
 	root, err := os.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l
@@ -47,8 +54,9 @@ func Scan(dir string, start *Start) (l List) {
 		return List{Problem: "the working directory cannot be read"}
 	}
 	defer root.Close()
+	missing := maps.Clone(start.Entries)
 	_ = jobfs.Walk(root, ".", func(name string, d fs.DirEntry, err error) error { // errors are recorded in l
-		switch {
+		switch delete(missing, name); {
 		case err != nil, name == ".":
 		case len(l.Entries) == entropy.MaxTreeEntries:
 			l.Problem = fmt.Sprintf("the job changed more than %d files", entropy.MaxTreeEntries)
@@ -67,6 +75,17 @@ func Scan(dir string, start *Start) (l List) {
 		}
 		return nil
 	})
+	for name := range missing {
+		if l.Problem == "" && !InGit(name) { // an incomplete walk misses files that exist
+			l.Entries = append(l.Entries, tree.Entry{Kind: shipped.Gone, Path: name})
+		}
+	}
+	l.Given = shipped.Index{}
+	for _, e := range l.Entries {
+		if old := start.Entries[e.Path]; old != nil {
+			l.Given[e.Path] = &shipped.Entry{Kind: old.Kind, SHA256: old.SHA256, Target: old.Target}
+		}
+	}
 	return l
 }
 
@@ -92,9 +111,11 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 	}
 	switch d.Type() {
 	case fs.ModeDir:
-		if old.Kind != tree.Dir {
-			l.Entries = append(l.Entries, tree.Entry{Kind: tree.Dir, Path: name})
+		info, err := d.Info()
+		if err != nil || old.Kind == tree.Dir {
+			return err
 		}
+		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()})
 	case fs.ModeSymlink:
 		target, err := root.Readlink(name)
 		if err != nil || target == old.Target {
@@ -117,6 +138,9 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 			return err
 		}
 		f.Close()
+		if l.Continued && (old.Modified != info.ModTime().UnixNano() || (old.Mode^uint32(info.Mode()))&0o111 != 0) {
+			old.SHA256 = ""
+		}
 		l.Entries = append(l.Entries, tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size(),
 			SHA256: old.SHA256, Modified: info.ModTime().UnixNano()})
 	}

@@ -7,11 +7,11 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
@@ -23,17 +23,19 @@ var errAltered = errors.New("a file was changed or became unreadable after the j
 // uploader builds a tree while it sends the blobs.
 type uploader struct {
 	send   Sender
-	m      tree.Manifest
-	dirs   map[string]bool // the directories in m
+	writes []shipped.Entry
+	blobs  []tree.Blob
+	files  int
 	total  int64
 	pack   []byte       // the small files that are not sent yet
 	packed []tree.Entry // their entries
 }
 
-// Upload sends the listed files in dir whose content has changed, smallest first, and then their manifest. It writes
-// nothing to disk. If some files cannot be stored, it returns an error along with the tree of the others, if any.
-func (l *List) Upload(ctx context.Context, dir string, send Sender) (_ *entropy.Tree, problem error) {
-	u := &uploader{send: send, dirs: map[string]bool{".": true}}
+// Upload sends the listed files in dir that have changed, smallest first, and then a tree of them and of the changes that
+// the job started with. The tree's totals count only the former. It writes nothing to disk. If some files cannot be
+// stored, it returns an error along with the tree of the others, if any.
+func (l *List) Upload(ctx context.Context, dir string, start *shipped.State, send Sender) (_ *entropy.Tree, problem error) {
+	u := &uploader{send: send}
 	if l.Problem != "" {
 		problem = errors.New(l.Problem)
 	}
@@ -48,29 +50,25 @@ func (l *List) Upload(ctx context.Context, dir string, send Sender) (_ *entropy.
 			break
 		}
 	}
-	if problem = cmp.Or(problem, u.sendPack()); len(u.m.Entries) == 0 {
+	if problem = cmp.Or(problem, u.sendPack()); len(u.writes) == 0 && !l.Continued {
 		return nil, problem
 	}
-	text := u.m.Encode()
-	if _, err := tree.Parse(text); err != nil {
+	end := start.Continue(u.writes, l.Given)
+	manifest, state, err := end.EncodeTree()
+	for _, text := range [][]byte{state, manifest} {
+		if err == nil {
+			err = send(tree.Blob{SHA256: tree.Sum(text), Size: int64(len(text))}, bytes.NewReader(text), max(u.total, 1))
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
-	t := &entropy.Tree{SHA256: tree.Sum(text)}
-	t.Files, t.Size = u.m.Totals()
-	if err := send(tree.Blob{SHA256: t.SHA256, Size: int64(len(text))}, bytes.NewReader(text), max(u.total, 1)); err != nil {
-		return nil, err
-	}
-	return t, problem
+	return &entropy.Tree{SHA256: tree.Sum(manifest), Files: u.files, Size: u.total}, problem
 }
 
-// list adds an entry to the manifest, after its parents.
 func (u *uploader) list(e tree.Entry) {
-	if u.dirs[e.Path] {
-		return
-	}
-	u.list(tree.Entry{Kind: tree.Dir, Path: path.Dir(e.Path)})
-	if u.m.Entries = append(u.m.Entries, e); e.Kind == tree.Dir {
-		u.dirs[e.Path] = true
+	if u.writes = append(u.writes, shipped.FromTree(&e, u.blobs)); e.Kind == tree.File {
+		u.files++
 	}
 }
 
@@ -131,16 +129,16 @@ func (u *uploader) sendPack() error {
 
 // sendBlob stores a blob, and lists the files in it.
 func (u *uploader) sendBlob(b tree.Blob, content io.ReaderAt, files ...tree.Entry) error {
-	if len(u.m.Blobs) == entropy.MaxJobArtifacts-1 { // an assignment can stage no more, with the manifest
+	if len(u.blobs) == entropy.MaxJobArtifacts-2 { // an assignment can stage no more, with the state and the manifest
 		return errors.New("the job changed too many large files")
 	}
 	if err := u.send(b, content, u.total+b.Size); err != nil {
 		return err
 	}
+	u.blobs, u.total = append(u.blobs, b), u.total+b.Size
 	for _, e := range files {
-		e.Blob = len(u.m.Blobs)
+		e.Blob = len(u.blobs) - 1
 		u.list(e)
 	}
-	u.m.Blobs, u.total = append(u.m.Blobs, b), u.total+b.Size
 	return nil
 }

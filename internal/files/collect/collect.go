@@ -45,7 +45,8 @@ type Wanted struct {
 	Shared bool
 	// MaxBytes limits the total size of the files; 0 means no limit. Files that do not fit are skipped.
 	MaxBytes int64
-	// Unhashed leaves the artifacts' SHA256 empty, so that the search takes no longer for large files.
+	// Unhashed leaves the artifacts' SHA256 empty, so that the search takes no longer for large files. With Written, small
+	// files are still hashed.
 	Unhashed bool
 }
 
@@ -296,8 +297,11 @@ func (c *collector) add(at *place, rel, name string) {
 // to fit into a request.
 const maxNames = entropy.MaxRequest / 4
 
+// maxQuickHash is the size of a small file, in bytes; see Wanted.Unhashed.
+const maxQuickHash = 1 << 20
+
 // digest hashes a file up to its current size, so that it finishes even if the file keeps growing.
-// It also returns the file's ctime. With statOnly, it reads no content.
+// It also returns the file's ctime. For statOnly, see Wanted.Unhashed.
 func (c *collector) digest(at *place, rel string, file File, statOnly bool) (a entropy.Artifact, changed time.Time, err error) {
 	if a, ok := c.hashed[file]; ok {
 		return a, c.want.Since, nil
@@ -310,7 +314,7 @@ func (c *collector) digest(at *place, rel string, file File, statOnly bool) (a e
 	if mode := uint32(fi.Mode().Perm()); mode != 0o644 {
 		a.Mode = mode
 	}
-	if statOnly {
+	if statOnly && (!c.want.Written || fi.Size() > maxQuickHash) {
 		a.Size = fi.Size()
 		return a, changedAt(fi), nil
 	}

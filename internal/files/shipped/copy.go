@@ -73,9 +73,12 @@ func (e *Entry) restore(root *os.Root, from string) error {
 	return nil
 }
 
+// unhashed stands for the hash of a large file of a canceled job. Its artifact gets the hash when it is uploaded.
+const unhashed = "unhashed"
+
 // State returns how the copy now differs from the submitted project. The files argument lists the regular files that
-// differ, with their hashes. If onlyOwn is true, the result omits changes that this attempt inherited from earlier jobs
-// or attempts.
+// differ, with their hashes if known. If onlyOwn is true, the result omits changes that this attempt inherited from
+// earlier jobs or attempts.
 func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 	now, err := c.list()
 	if err != nil {
@@ -84,7 +87,7 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 	for _, a := range files {
 		if !now.throughLink(a.Name) && !strings.HasPrefix(a.Name, stateDir) {
 			e := cmp.Or(now[a.Name], &Entry{Kind: tree.File, Path: a.Name}) // the file may be in ENTROPY_ARTIFACT_DIR instead
-			e.SHA256, now[a.Name] = a.SHA256, e
+			e.SHA256, now[a.Name] = cmp.Or(a.SHA256, unhashed), e
 		}
 	}
 	started, before := c.Start.index(), maps.Clone(c.Given)
@@ -100,6 +103,7 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 			continue
 		}
 		old := before[name]
+		c.keepHash(e, started[name])
 		if old != nil && started[name] == nil {
 			old = fromProject(*old)
 		}
@@ -112,6 +116,13 @@ func (c *Copy) State(files []entropy.Artifact, onlyOwn bool) (State, error) {
 	}
 	s.sort()
 	return s, nil
+}
+
+// keepHash gives an unhashed file the hash that it was restored with, if the job has not touched it.
+func (c *Copy) keepHash(e, restored *Entry) {
+	if e.SHA256 == unhashed && restored != nil && restored.Kind == tree.File && e.Modified == restored.Modified && e.Changed <= c.Ready.UnixNano() {
+		e.SHA256 = restored.SHA256
+	}
 }
 
 func (x Index) throughLink(name string) bool {

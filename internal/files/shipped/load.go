@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -42,7 +43,7 @@ func Name(j *entropy.Job) string {
 func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 	for i := range slices.Backward(j.Attempts) {
 		t := &j.Attempts[i]
-		if files, _ := filesOf(j, t); len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) {
+		if hasSaved(j, t) {
 			return t, lost
 		}
 		if t.StartedAt != nil && t.End != "" && (t.Reason != entropy.ReasonArtifact || t.Usage != nil) { // otherwise the attempt never started a process
@@ -52,15 +53,42 @@ func LastSaved(j *entropy.Job) (saved, lost *entropy.Attempt) {
 	return nil, lost
 }
 
+func hasSaved(j *entropy.Job, t *entropy.Attempt) bool {
+	if j.Spec.Here != nil {
+		return deliveryOf(t, 0).Changes != nil && t.EndedAt != nil
+	}
+	files, _ := filesOf(j, t)
+	return len(files) > 0 && (len(t.Members) == 0 || t.Members[0].End != entropy.EndLost) && !deliveryOf(t, 0).Pending
+}
+
+// WorkerOf returns the worker that ran one of an attempt's assignments.
+func WorkerOf(t *entropy.Attempt, id entropy.AssignmentID) entropy.WorkerID {
+	if len(t.Members) > 0 {
+		return t.Members[t.Member(id)].WorkerID
+	}
+	return t.WorkerID
+}
+
 // Unsaved returns the message for an attempt that ended without saving its files.
 func Unsaved(j *entropy.Job, t *entropy.Attempt) string {
 	return fmt.Sprintf("attempt %d of job %s on worker %s ended without saving its files", t.Number, Name(j), t.WorkerID)
 }
 
-// RanInPlace reports whether a job with a shipped directory ran in the submitter's directory rather than in a copy.
+// RanInPlace reports whether a job ran in the submitter's directory rather than in a copy.
 func RanInPlace(j *entropy.Job) bool {
 	saved, last := LastSaved(j)
-	return Is(&j.Spec) && !j.Spec.Batch.Copy && saved == nil && last != nil && last.Usage != nil
+	p := dirid.Placement(&j.Spec)
+	if p == nil || p.Copy || j.Spec.Project == nil {
+		return p != nil && !p.Copy && cmp.Or(saved, last) != nil
+	}
+	unstored := func(d entropy.FileDelivery) bool { return d.Pending || d.Problem != "" }
+	return saved == nil && last != nil && last.Usage != nil && !slices.ContainsFunc(last.Deliveries, unstored)
+}
+
+// SameDirectory reports whether two jobs from sbatch or --here were submitted from one directory.
+func SameDirectory(a, b *entropy.JobSpec) bool {
+	x, y := dirid.Placement(a), dirid.Placement(b)
+	return x != nil && y != nil && x.Dir.Path == y.Dir.Path
 }
 
 func filesOf(j *entropy.Job, t *entropy.Attempt) (files []entropy.Artifact, attempt int) {
@@ -86,7 +114,7 @@ func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
 		m.notef("%s", Unsaved(j, lost))
-		if len(j.Checkpoints) > 0 && j.State.Terminal() {
+		if j.Spec.Here == nil && len(j.Checkpoints) > 0 && j.State.Terminal() {
 			m.notef("the files in the checkpoint of job %s are not passed on or fetched; to continue from it, run: entropy retry --resume %s", Name(j), j.ID)
 		}
 	}
@@ -125,11 +153,11 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 		m.addState(&s)
 		return err
 	}
+	if j.Spec.Here != nil {
+		return m.addTrees(j, t)
+	}
 	for rank, files := range filesByNode(j, t) {
-		writer := Name(j)
-		if rank > 0 {
-			writer += onNode + strconv.Itoa(rank)
-		}
+		writer := writerName(j, rank)
 		if len(files) == 0 && rank > 0 {
 			m.notef("the files of job %s were not saved: worker %s was lost, or runs an earlier release", writer, t.Members[rank].WorkerID)
 			continue
@@ -152,6 +180,13 @@ func (m *Merge) AddAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attem
 		m.addState(&s)
 	}
 	return nil
+}
+
+func writerName(j *entropy.Job, rank int) string {
+	if rank > 0 {
+		return Name(j) + onNode + strconv.Itoa(rank)
+	}
+	return Name(j)
 }
 
 // shippedAt returns when a job's directory was shipped, in Unix nanoseconds.
@@ -177,7 +212,7 @@ func filesByNode(j *entropy.Job, t *entropy.Attempt) []map[string]*Source {
 		if !member || i <= first || name == "" || rank < 1 || rank >= len(nodes) {
 			rank, name = 0, a.Name
 		}
-		nodes[rank][name] = &Source{a, j.ID, attempt, i}
+		nodes[rank][name] = &Source{Artifact: a, Job: j.ID, Attempt: attempt, Index: i}
 	}
 	return nodes
 }
@@ -205,6 +240,7 @@ func (m *Merge) stateOf(ctx context.Context, j *entropy.Job, files map[string]*S
 				missing = append(missing, e.Path)
 				continue
 			}
+			e.SHA256 = e.Source.SHA256
 		}
 		whole = append(whole, e)
 	}
@@ -242,7 +278,7 @@ func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, erro
 	key := fmt.Sprint(j.Spec.After)
 	before := m.inherited[key]
 	if before == nil {
-		before = &Merge{Store: m.Store, inherited: m.inherited}
+		before = &Merge{Store: m.Store, ReadTree: m.ReadTree, inherited: m.inherited}
 		m.inherited[key] = before
 		for _, d := range Dependencies(&j.Spec) {
 			d.On = entropy.OnEnd
@@ -263,7 +299,25 @@ func (m *Merge) dependenciesOf(ctx context.Context, j *entropy.Job) (State, erro
 	return s, nil
 }
 
-// Dependencies returns the dependencies from which a job inherits its directory's contents.
-func Dependencies(spec *entropy.JobSpec) []entropy.Dependency {
+// Dependencies returns the dependencies from which a job inherits its directory's contents. For a --here job those
+// are all, and the [Store] must leave out the jobs of other owners and directories.
+func Dependencies(spec *entropy.JobSpec) (from []entropy.Dependency) {
+	if spec.Here != nil {
+		for i, d := range spec.After {
+			if d.Into = slurm.ResultDir(i, false); !d.NeedsSuccess() {
+				d.On = entropy.OnEnd
+			}
+			from = append(from, d)
+		}
+		return from
+	}
 	return slices.DeleteFunc(slices.Clone(spec.After), func(d entropy.Dependency) bool { return slurm.ResultDepth(d.Into) == 0 })
+}
+
+// HasPredecessors reports whether an assignment may continue with the files of earlier jobs or attempts.
+func HasPredecessors(a *entropy.Assignment) bool {
+	if a.Spec.Here != nil {
+		return a.Spec.Project != nil && (len(a.Spec.After) > 0 || a.Restarts > 0 || a.Spec.RetryOf != "")
+	}
+	return len(Dependencies(&a.Spec)) > 0
 }

@@ -17,6 +17,8 @@ import (
 // held before. The write that was saved last then wins; contents are never merged.
 type Merge struct {
 	Store Store
+	// ReadTree reads the changes of a --here job. If it is nil, they are left out with a note.
+	ReadTree func(*entropy.Job, *entropy.Attempt, *entropy.FileDelivery) (State, error)
 	// Notes describe files that are missing.
 	Notes []string
 	// Members lists the files saved by nodes other than a job's first, under their artifact names.
@@ -97,11 +99,18 @@ func (m *Merge) Result() (s State, losers []Entry) {
 
 // AsidePath returns where e is kept if it loses a conflict.
 func (e *Entry) AsidePath() string {
-	job, rank, member := strings.Cut(e.Writer, onNode)
-	if member {
-		return AsideDir(job) + "/member-" + rank + "/" + e.Path
+	if _, rank, member := strings.Cut(e.Writer, onNode); member {
+		return e.Owner() + ".files/member-" + rank + "/" + e.Path
 	}
-	return AsideDir(job) + "/" + e.Path
+	return e.Owner() + ".files/" + e.Path
+}
+
+// Owner returns the name, without .files, of the directory for the conflicting files of e's job.
+func (e *Entry) Owner() string {
+	if e.Source != nil && e.Source.inTree {
+		return "job-" + e.Job()
+	}
+	return "slurm-" + e.Job()
 }
 
 // Job returns the [Name] of the job that wrote e.

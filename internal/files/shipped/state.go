@@ -1,9 +1,9 @@
-// Package shipped merges the per-node copies in which batch jobs run into one persistent directory.
+// Package shipped merges the per-node copies in which batch and --here jobs run into one persistent directory.
 //
 // That directory is the job's project tree plus the changes listed in a [State]. When a node's processes have stopped,
 // its changed files are saved as artifacts, along with the state. The state records what artifacts cannot:
 // directories, symlinks, deletions, times, and the versions that each file replaced. A checkpoint holds the same
-// files. The next attempt, or a dependent job, receives them as inputs.
+// files. The next attempt, or a dependent job, receives them as inputs. A --here job saves a tree instead; see [ReadTree].
 //
 // The control plane and entropy slurm fetch combine states by the same rule; see [Merge].
 package shipped
@@ -58,17 +58,22 @@ type Entry struct {
 	// The writing attempt saves both as zero; [Merge] fills them in.
 	Writer string    `json:"writer,omitempty"`
 	At     time.Time `json:"at,omitzero"`
+	Failed bool      `json:"failed,omitempty"` // the writer did not succeed; set only by [ReadTree]
 
 	Source *Source `json:"-"` // set for files in a [Merge]
 	member bool    // it is one of Merge.Members
 }
 
-// Source is the artifact that has a file's content.
+// Source is the artifact, or the part of a tree, that has a file's content.
 type Source struct {
 	entropy.Artifact
 	Job     entropy.JobID
 	Attempt int // 0 for the job's result
 	Index   int // the index in the list of artifacts
+
+	Offset int64 // in [Entry.Blob]
+	blob   tree.Blob
+	inTree bool
 }
 
 // Start is the initial state of an attempt's directory, as sent by the control plane.
@@ -82,6 +87,8 @@ type Start struct {
 	// InCopy and InPlace record whether the job's predecessors ran in a copy or in the submitter's directory.
 	InCopy  bool `json:"in_copy,omitempty"`
 	InPlace bool `json:"in_place,omitempty"`
+	// Tree is the manifest, followed by the times, of a --here job's project with the entries applied. It is nil without entries.
+	Tree []byte `json:"tree,omitempty"`
 	// Problem explains why the job cannot get its files on any worker.
 	Problem string `json:"problem,omitempty"`
 }
@@ -120,9 +127,13 @@ func readState(r io.Reader) (s State, err error) {
 		return s, entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files exceeds the limit of %d entries or %d values", maxListed, maxValues)
 	}
 	if json.Unmarshal(text, &s) != nil || slices.ContainsFunc(s.Entries, func(e Entry) bool { return !entropy.LocalPath(e.Path) }) {
-		return s, entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files is damaged")
+		return s, errDamaged()
 	}
 	return s, nil
+}
+
+func errDamaged() error {
+	return entropy.Errorf(entropy.CodeInvalid, "the list of the directory's files is damaged")
 }
 
 // Limits on the JSON text of a state. Two bytes of it can decode to a whole [Entry].
@@ -168,6 +179,26 @@ func (e *Entry) Version() string {
 // DeclinedVariable names a batch job variable that lists writes, by [Entry.Mark], that the job must not inherit from
 // its dependencies. The submitter has already fetched those files and changed them since.
 const DeclinedVariable = "SLURM_DECLINED_FILES"
+
+// MaxDeclined limits the number of writes that a job can decline, so that their list fits into its spec.
+const MaxDeclined = 300
+
+// Declined returns a function that reports whether a job declines a write. The marks of a --here job omit the writer's node.
+func Declined(spec *entropy.JobSpec) func(*Entry) bool {
+	var marks []string
+	if spec.Batch != nil {
+		marks = strings.Fields(spec.Batch.Variables[DeclinedVariable])
+	} else if spec.Here != nil {
+		marks = strings.Fields(spec.Here.Declined)
+	}
+	return func(e *Entry) bool {
+		write := *e
+		if spec.Here != nil {
+			write.Writer = e.Job()
+		}
+		return len(marks) > 0 && slices.Contains(marks, write.Mark())
+	}
+}
 
 // TimeVariable names a variable of a batch job that was submitted by another job. It holds the time at which the
 // submitting job uploaded the directory, in Unix nanoseconds, on the same clock as that job's Entry.Changed.

@@ -1,4 +1,4 @@
-// Package jobcopy defines files that the agent and the supervisor exchange through a batch job's workspace. They
+// Package jobcopy defines files that the agent and the supervisor exchange through a job's workspace. They
 // describe the job's private copy of the submitter's directory. Package shipped explains how such copies are merged.
 package jobcopy
 

@@ -104,6 +104,27 @@ func Restore(conf Config, c *entropy.Completion) (*Copy, error) {
 	return d, nil
 }
 
+// CheckStart is like [Restore] for a copy that already has the files of its predecessors. It returns the warnings.
+func CheckStart(d workspace.Dir) (warnings []string, _ error) {
+	start, err := jobcopy.Start.Read(d.Path())
+	switch {
+	case err != nil || start == nil:
+		return nil, err
+	case start.Problem != "":
+		return nil, PermanentError{errors.New(start.Problem)}
+	case start.Lost != "":
+		warnings = []string{start.Lost + "; the job " + describeStart(start)}
+	}
+	return slices.Concat(start.Notes, start.Conflicts, warnings), nil
+}
+
+func describeStart(start *shipped.Start) string {
+	if start.SavedAt.IsZero() {
+		return "starts again from the files that it was submitted with"
+	}
+	return "continues with the files saved at " + start.SavedAt.Format(time.RFC3339)
+}
+
 // indexLayers records the files that the job was submitted with.
 func (d *Copy) indexLayers() error {
 	given, script, inProject := shipped.Index{}, filepath.Clean(d.Script), false
@@ -131,13 +152,11 @@ func (d *Copy) indexLayers() error {
 // applyStart fills the job's working directory with the files that earlier jobs or attempts saved. It takes them from
 // the job's inputs, or from the restored checkpoint if that is newer.
 func (d *Copy) applyStart(start *shipped.Start, origin string) (err error) {
-	a, from, what := d.Assignment, "", "starts again from the files that it was submitted with"
+	a, from, what := d.Assignment, "", describeStart(start)
 	if d.Staged.Root != "" {
 		from = filepath.Join(d.Workspace.Scratch(), d.Staged.Root)
 	}
-	if d.files.Start = start.State; !start.SavedAt.IsZero() {
-		what = "continues with the files saved at " + start.SavedAt.Format(time.RFC3339)
-	}
+	d.files.Start = start.State
 	snapshot := filepath.Join(checkpoint.At(d.Workspace.Path()).Job(), "restored", shipped.InCheckpoint)
 	for _, saved := range a.Checkpoints {
 		if origin != fmt.Sprintf("%d of attempt %d", saved.Seq, saved.Attempt) || !saved.At.After(start.SavedAt) {

@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
@@ -23,8 +25,8 @@ import (
 const listFile = "/changes" // in the workspace
 
 // SaveList lists a job's changes to its project, and reports whether it may have any. Call it before the workspace is
-// unmounted. After an error there is no list, so [LoadList] fails.
-func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed time.Time) (bool, error) {
+// unmounted. After an error there is no list, so [LoadList] fails. For continued, see [changes.List].
+func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed time.Time, continued bool) (bool, error) {
 	dir, err := filepath.EvalSymlinks(d.Path())
 	if err != nil {
 		return true, err
@@ -35,10 +37,11 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed t
 		return true, err
 	}
 	var list changes.List
-	if err := as.Do(func() error { list = changes.Scan(dir, &changes.Start{Entries: given, Placed: placed}); return nil }); err != nil {
+	start := &changes.Start{Entries: given, Placed: placed, Continued: continued}
+	if err := as.Do(func() error { list = changes.Scan(dir, start); return nil }); err != nil {
 		return true, err
 	}
-	if len(list.Entries) == 0 && list.Problem == "" {
+	if len(list.Entries) == 0 && list.Problem == "" && !continued {
 		return false, nil
 	}
 	if plan.MountWorkdir {
@@ -46,11 +49,35 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed t
 			return true, err
 		}
 	}
+	return true, writeList(d, &list)
+}
+
+// Discard saves an empty list for a --here job, which then passes on only what it inherited.
+func Discard(d workspace.Dir) error { return writeList(d, &changes.List{Continued: true}) }
+
+func writeList(d workspace.Dir, list *changes.List) error {
 	text, err := json.Marshal(list)
 	if err != nil {
-		return true, err
+		return err
 	}
-	return true, os.WriteFile(d.Path()+listFile, text, 0o600)
+	return os.WriteFile(d.Path()+listFile, text, 0o600)
+}
+
+// Inherited returns the changes of earlier jobs and attempts that a job started with.
+func Inherited(d workspace.Dir) (*shipped.State, error) {
+	start, err := jobcopy.Start.Read(d.Path())
+	if err != nil || start == nil {
+		return new(shipped.State), err
+	}
+	if start.Tree == nil {
+		return &start.State, nil
+	}
+	text, _ := tree.CutTimes(start.Tree)
+	m, err := tree.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	return &start.State, start.Locate(m)
 }
 
 // retain copies the content of the listed files out of the layers. That changes the modification time of a file that was

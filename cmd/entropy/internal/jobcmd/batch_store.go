@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
@@ -26,7 +27,21 @@ func (s batchStore) Jobs(ctx context.Context, d entropy.Dependency) ([]*entropy.
 	if err != nil {
 		return nil, err
 	}
-	return s.current(ctx, j)
+	return s.arrived(ctx, j)
+}
+
+// arrived is like current, but waits for the files that follow a canceled job.
+func (s batchStore) arrived(ctx context.Context, j *entropy.Job) ([]*entropy.Job, error) {
+	jobs, err := s.current(ctx, j)
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		if m := jobs[i]; m.State.Terminal() {
+			jobs[i], err = cli.Patiently(ctx, s.a, func() (*entropy.Job, error) { return changes.Await(ctx, s.service, m, s.a.Notef) })
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return jobs, nil
 }
 
 // current returns j or, if j is an array, its members. A member that was retried is replaced by its retry.
@@ -115,6 +130,9 @@ func (w *waiter) noteDirectory(ctx context.Context, j *entropy.Job) {
 	w.bar.clear()
 	store, merged := batchStore{w.a, w.service}, new(shipped.Merge)
 	jobs, err := store.current(ctx, j)
+	if slices.ContainsFunc(jobs, func(m *entropy.Job) bool { return len(changes.Senders(m)) > 0 }) { // the fetch reports conflicts
+		return
+	}
 	if err == nil && (len(jobs) == 1 || mayConflict(jobs)) {
 		merged, err = store.merge(ctx, jobs)
 	}

@@ -25,7 +25,7 @@ import (
 // FetchBatch downloads into dir the changes that a batch job, or an array's members, made to the working directory.
 func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
 	store := batchStore{a, service}
-	jobs, err := store.current(ctx, j)
+	jobs, err := store.arrived(ctx, j)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,29 @@ func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.
 		}
 	}
 	entries := withoutUndone(ctx, a, dir, jobs, merged, slices.Concat(state.Entries, losers, merged.Members))
-	return fetchEntries(ctx, store, j, dir, entries, losers)
+	shared, err := changes.OpenDirectory(dir)
+	if err != nil {
+		return err
+	}
+	err = fetchEntries(ctx, store, j, dir, shared, entries, losers)
+	if err := shared.Close(); err != nil {
+		a.Notef("warning: %v", err)
+	}
+	return cmp.Or(err, checkComplete(j, jobs))
+}
+
+// checkComplete returns an error if files of a batch job, or of an array's members, were unavailable.
+func checkComplete(j *entropy.Job, jobs []*entropy.Job) error {
+	err := changes.CheckMembers(j)
+	for _, m := range jobs {
+		err = cmp.Or(err, m.CheckFiles(), changes.CheckArrived(m))
+		for _, d := range m.Deliveries() {
+			if err == nil && d.Problem != "" {
+				err = fmt.Errorf("job %s: %s", shipped.Name(m), d.Problem)
+			}
+		}
+	}
+	return err
 }
 
 // withoutUndone drops the entries that the user fetched earlier and has since changed or deleted, so that this fetch
@@ -83,21 +105,14 @@ func withoutUndone(ctx context.Context, a *cli.App, dir string, jobs []*entropy.
 // fetchEntries writes entries to dir. It overwrites a local file only if the job's version was derived from the local
 // content, or if the local content is among losers, the versions that lost a write conflict. The unedited result of a job
 // that had ended when j was submitted is moved aside. Otherwise the job's version is saved under slurm-NUMBER.files.
-func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir string, entries, losers []shipped.Entry) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
+func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir string, shared *changes.Directory, entries, losers []shipped.Entry) (err error) {
 	a, ref := store.a, cli.JobRef(j)
-	record, err := readFetchRecord(dir)
+	record, unusable := readFetchRecord(dir)
 	var files, others, placed []shipped.Entry
-	var aside, kept, replaced []string
+	var aside, kept []string
 	taken := map[string]bool{}
-	rerun := func(e, local *shipped.Entry) bool {
-		earlier := record.moveEarlierResult(ctx, local, slices.MinFunc([]time.Time{j.CreatedAt, e.At}, time.Time.Compare))
-		if earlier != "" {
-			replaced = append(replaced, earlier)
-		}
-		return earlier != ""
+	rerun := func(e *shipped.Entry) bool {
+		return shared.MoveEarlierResult(ctx, e.Path, slices.MinFunc([]time.Time{j.CreatedAt, e.At}, time.Time.Compare))
 	}
 	for _, e := range withoutGit(a, dir, entries) {
 		local := localEntry(ctx, dir, e.Path)
@@ -108,7 +123,7 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 		case e.Kind == shipped.Gone || local != nil && local.Version() == e.Version():
 			placed = append(placed, e)
 		case e.Kind == tree.Link && !staysInside(&e): // skip a link that points outside dir; the job's notes mention it
-		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local) || rerun(&e, local)):
+		case local == nil || local.Kind != tree.Dir && (record.mayReplace(ctx, &e, local) || isKept(losers, local) || rerun(&e)):
 			if placed = append(placed, e); e.Kind == tree.File {
 				files = append(files, e)
 			} else {
@@ -116,7 +131,9 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 			}
 		case e.Kind == tree.File:
 			moved := e
-			moved.Path = freeAsidePath(ctx, dir, &e)
+			if moved.Path, err = shared.AsidePath(ctx, &e); err != nil {
+				return err
+			}
 			files, placed, aside = append(files, moved), append(placed, moved), append(aside, e.Path, moved.Path)
 		case e.Kind == tree.Link:
 			a.Notef("warning: %s was not replaced by the job's link to %s", cli.Printable(e.Path), cli.Printable(e.Target))
@@ -127,7 +144,7 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 		a.Notef("warning: job %s or its chain deleted %s; a fetch deletes nothing, so remove your copies before another job uses them",
 			ref, cli.Printable(human.Some(kept, 5)))
 	}
-	if len(replaced) > 0 {
+	if replaced := shared.Moved(); len(replaced) > 0 {
 		a.Notef("moved earlier results to %s", cli.Printable(human.Some(replaced, 5)))
 	}
 	if len(aside) > 0 {
@@ -137,25 +154,16 @@ func fetchEntries(ctx context.Context, store batchStore, j *entropy.Job, dir str
 	if err := errors.Join(makeDirsAndLinks(dir, others), fetch(ctx, a, store.service, dir, downloads(files))); err != nil {
 		return err
 	}
-	if placed = slices.DeleteFunc(placed, record.has); err == nil {
+	for i := range placed {
+		shared.Note(&placed[i])
+	}
+	if placed, err = slices.DeleteFunc(placed, record.has), unusable; err == nil {
 		err = record.add(placed)
 	}
 	if err != nil {
 		a.Notef("cannot record the fetch, so a dependent job will get these files even if you delete them: %v", err)
 	}
 	return restoreTimes(dir, slices.Concat(files, others, placed))
-}
-
-// freeAsidePath returns e's path in slurm-NUMBER.files or, if that has other content, in slurm-NUMBER.2.files and so on.
-func freeAsidePath(ctx context.Context, dir string, e *shipped.Entry) string {
-	name := e.AsidePath()
-	_, below, _ := strings.Cut(name, "/")
-	for n := 2; ; n++ {
-		if local := localEntry(ctx, dir, name); local == nil || local.Version() == e.Version() {
-			return name
-		}
-		name = shipped.AsideDir(fmt.Sprintf("%s.%d", e.Job(), n)) + "/" + below
-	}
 }
 
 // withoutGit drops the entries that are in .git, or that a link leads there.

@@ -7,11 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -30,7 +28,6 @@ type fetchRecord struct {
 	id        string             // inode and creation time of the directory now at dir
 	followed  map[string]string  // maps a write's mark to the mark of the last fetched write that was based on it
 	entries   map[string]fetched // by mark
-	latest    map[string]fetched // by path: the newest write of the content that was fetched last
 	local     map[string]string  // cached results of the version method, by path
 }
 
@@ -44,14 +41,11 @@ type fetched struct {
 
 	Dir     string   `json:"dir"` // see fetchRecord.id
 	Follows []string `json:"follows,omitempty"`
-
-	Job string    `json:"job,omitempty"` // the job that wrote it
-	At  time.Time `json:"at,omitzero"`   // when that job's attempt ended
 }
 
 // readFetchRecord loads the record of what was fetched into dir. On error, it also returns an empty record.
 func readFetchRecord(dir string) (*fetchRecord, error) {
-	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, latest: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
+	r := &fetchRecord{dir: dir, entries: map[string]fetched{}, local: map[string]string{}, followed: map[string]string{}}
 	cache, err := os.UserCacheDir()
 	abs, absErr := filepath.Abs(dir)
 	resolved, linkErr := filepath.EvalSymlinks(abs)
@@ -68,9 +62,6 @@ func readFetchRecord(dir string) (*fetchRecord, error) {
 		var f fetched
 		if json.Unmarshal(line, &f) == nil {
 			r.entries[f.Mark] = f
-			if old := r.latest[f.Path]; old.Dir != f.Dir || old.Left != f.Left || old.At.Before(f.At) {
-				r.latest[f.Path] = f
-			}
 			for _, mark := range f.Follows {
 				r.followed[mark] = f.Mark
 			}
@@ -86,8 +77,7 @@ func (r *fetchRecord) has(e shipped.Entry) bool { return r.id != "" && r.entries
 func (r *fetchRecord) add(entries []shipped.Entry) error {
 	var text []byte
 	for _, e := range entries {
-		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy(), Dir: r.id, Follows: e.Follows,
-			Job: e.Job(), At: e.At}
+		f := fetched{Mark: e.Mark(), Path: e.Path, Left: e.Version(), Gone: e.Kind == shipped.Gone, Copy: e.IsCopy(), Dir: r.id, Follows: e.Follows}
 		if f.Gone {
 			f.Left = r.modified(e.Path)
 		}
@@ -159,48 +149,21 @@ func (r *fetchRecord) mayReplace(ctx context.Context, e, local *shipped.Entry) b
 	return e.Supersedes(local) && (r.has(*e) || !r.undone(ctx, e.Follows...))
 }
 
-// moveEarlierResult moves a local file to the slurm-NUMBER.files of the job that wrote it, if that job had ended before
-// the given time and the file is unedited since it was fetched. It returns the new path, or "" if the file must stay.
-func (r *fetchRecord) moveEarlierResult(ctx context.Context, local *shipped.Entry, before time.Time) string {
-	f, moved := r.latest[local.Path], *local
-	if f.Job == "" || f.Dir != r.id || f.Left != local.Version() || !f.At.Before(before) {
-		return ""
-	}
-	moved.Writer, moved.At = f.Job, f.At
-	moved.Path = moved.AsidePath()
-	for name := moved.Path; name != "."; name = path.Dir(name) { // overwrite nothing, and follow no link
-		if e := localEntry(ctx, r.dir, name); e != nil && e.Kind != tree.Dir && (name != moved.Path || e.Version() != f.Left) {
-			return ""
-		}
-	}
-	root, err := os.OpenRoot(r.dir)
-	if err != nil {
-		return ""
-	}
-	defer root.Close()
-	if root.MkdirAll(path.Dir(moved.Path), 0o755) != nil || root.Rename(local.Path, moved.Path) != nil {
-		return ""
-	}
-	_ = r.add([]shipped.Entry{moved}) // so that it is not shipped; fetchEntries warns about an unusable record
-	return moved.Path
-}
-
 // FetchedFiles returns the paths of the files that earlier fetches left in dir, other than caches and Slurm's default output files.
 // It returns the extra copies separately, such as the versions that lost a write conflict, unless the user has changed them.
 func FetchedFiles(ctx context.Context, dir string) (results []string, copies map[string]bool) {
 	record, _ := readFetchRecord(dir) // ignore the error: the fetch command already warns about an unusable record
 	results, copies = changes.Fetched(dir)
 	for _, f := range record.entries {
-		output, _ := path.Match("slurm-*.out", f.Path) // the pattern is valid
 		switch {
 		case f.Copy && !record.changed(ctx, f):
 			copies[f.Path] = true
-		case !f.Copy && !f.Gone && !output && f.Dir == record.id && f.Left != string(tree.Dir) && !shipped.IsCache(f.Path):
+		case !f.Copy && !f.Gone && f.Dir == record.id && f.Left != string(tree.Dir) && changes.IsResult(f.Path):
 			results = append(results, f.Path)
 		}
 	}
 	slices.Sort(results)
-	return results, copies
+	return slices.Compact(results), copies
 }
 
 // ChangedSinceFetch finds the files that were fetched into dir and that the user then changed or deleted. It returns

@@ -14,12 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const fetchLong = `Download what jobs wrote in their project or shipped directory, and print the paths.
-Run it in the project's directory. It waits for files that are still in transit.
-The files of an array's members arrive where the program wrote them.
+They go to the directory of a --here or batch job; for other jobs, run it in the project's directory.
+It waits for files that are still in transit. The last job of a chain has the files of all, and
+those of an array's members arrive where the program wrote them.
 
 Only files that you have not edited are replaced. Otherwise the job's version goes to
 job-NUMBER.files/, or to slurm-NUMBER.files/ for a batch job. An earlier result that the job
@@ -61,8 +63,12 @@ func checkOwnJob(ctx context.Context, service cli.Client, j *entropy.Job) error 
 	return cli.Usagef("job %[1]s was submitted by another user; choose the directory, as in -O job-%[1]s", cli.JobRef(j))
 }
 
-// projectDir returns the current directory or its subdirectory, whichever has the name of j's project, or else "".
+// projectDir returns the current directory or its subdirectory, whichever has the name of j's project, or else "". For a
+// --here job, it returns the job's own directory if that is on this host.
 func projectDir(j *entropy.Job) string {
+	if j.Spec.Here != nil {
+		return changes.OwnDirectory(j)
+	}
 	if j.Spec.Project == nil {
 		return ""
 	}
@@ -80,7 +86,7 @@ func projectDir(j *entropy.Job) string {
 
 // fetchProject downloads a job's changes to its project into dir, and prints their paths.
 func fetchProject(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
-	if p := j.Spec.Project; dir == "" && p != nil {
+	if p := j.Spec.Project; dir == "" && p != nil && j.Spec.Here == nil {
 		return cli.Usagef("job %s ran in a project named %q; run this command there, or choose a directory with -O", cli.JobRef(j), p.Path)
 	}
 	var bar *cli.Progress
@@ -150,7 +156,7 @@ func drawDeliveries(a *cli.App, j *entropy.Job) {
 		t := &j.Attempts[i]
 		for _, d := range t.Deliveries {
 			for _, line := range describeDelivery(j, &d) {
-				a.Printf("%s  attempt %d on %s: %s\n", title, t.Number, changes.WorkerOf(t, d.AssignmentID), cli.Printable(line))
+				a.Printf("%s  attempt %d on %s: %s\n", title, t.Number, shipped.WorkerOf(t, d.AssignmentID), cli.Printable(line))
 				title = ""
 			}
 		}

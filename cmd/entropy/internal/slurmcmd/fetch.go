@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
@@ -44,6 +45,9 @@ func slurmFetchCommand(a *cli.App) *cobra.Command {
 // FetchJob is a [jobcmd.BatchFetcher].
 func FetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
 	j, err := service.Job(ctx, id)
+	if err == nil && j.Spec.Project != nil {
+		j, err = changes.AwaitCancel(ctx, service, j, a.Notef)
+	}
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,8 @@ func (b *batchJob) joinChain(ctx context.Context) (*chain, error) {
 		}
 		if up.Spec.Batch != nil && d.Into == "" {
 			c.after[i] = up
+		} else if up.Spec.Here != nil && !ranInPlace(up) {
+			b.a.Notef("warning: job %s was shipped with --here, so this job gets only those of its files that you have fetched", cli.JobRef(up))
 		}
 	}
 	if err := b.addImplied(ctx, service, c); err != nil {
@@ -218,10 +220,6 @@ func (b *batchJob) takeResults(c *chain) error {
 	return nil
 }
 
-// maxDeclined limits the number of files that a job can decline to inherit from its dependencies. It keeps their list,
-// shipped.DeclinedVariable, within the size limit of a variable.
-const maxDeclined = 300
-
 // declineChanged finds the files that the user fetched from a dependency and then changed or deleted, and tells the new
 // job not to inherit them. Each is identified by its mark, the ID of the write that produced it. Only this client can
 // find them: to the control plane, a deleted or reverted file looks like one that was never fetched.
@@ -231,14 +229,14 @@ func (b *batchJob) declineChanged(ctx context.Context, c *chain) (err error) {
 		return nil
 	}
 	marks := jobcmd.ChangedSinceFetch(ctx, b.dir)
-	if len(marks) > maxDeclined/2 { // dropping the files of unrelated jobs costs requests, so do it only for a long list
+	if len(marks) > shipped.MaxDeclined/2 { // dropping the files of unrelated jobs costs requests, so do it only for a long list
 		if marks, err = b.passedOn(ctx, after, marks); err != nil {
 			return err
 		}
 	}
 	for _, up := range after { // also decline what each dependency declined, because another dependency may still supply it
 		for mark := range strings.FieldsSeq(up.Spec.Batch.Variables[shipped.DeclinedVariable]) {
-			if len(marks) < maxDeclined && !slices.Contains(marks, mark) {
+			if len(marks) < shipped.MaxDeclined && !slices.Contains(marks, mark) {
 				marks = append(marks, mark)
 			}
 		}
@@ -262,8 +260,8 @@ func (b *batchJob) passedOn(ctx context.Context, jobs []*entropy.Job, changed []
 				marks = append(marks, changed[i])
 			}
 		}
-		if len(marks) > maxDeclined {
-			return nil, cli.Usagef("more than %d fetched files of job %s were changed or deleted", maxDeclined, cli.JobRef(up)).
+		if len(marks) > shipped.MaxDeclined {
+			return nil, cli.Usagef("more than %d fetched files of job %s were changed or deleted", shipped.MaxDeclined, cli.JobRef(up)).
 				WithHint("leave out the dependency to ship the directory as it is")
 		}
 	}

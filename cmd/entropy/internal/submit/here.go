@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -37,7 +38,7 @@ func (f *Flags) placeHere(ctx context.Context, a *cli.App, spec *entropy.JobSpec
 	if n := spec.Nodes; n != nil && !n.Share {
 		h.Nodes = n.Fewest()
 	}
-	for _, step := range []func(context.Context) error{h.identify, h.export, h.followDependencies, h.place} {
+	for _, step := range []func(context.Context) error{h.identify, h.export, h.followDependencies, h.place, h.decline} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -98,8 +99,8 @@ func (h *hereJob) followDependencies(ctx context.Context) error {
 			return err
 		}
 		switch p := dirid.Placement(&j.Spec); {
-		case j.Spec.Project != nil && (j.Spec.Here == nil || p.Dir.Path != h.Dir.Path) && d.Into == "":
-			h.Inform("warning: job %s is not a --here job of this directory, so this job gets only those of its files that you have fetched", cli.JobRef(j))
+		case j.Spec.Project != nil && (p == nil || p.Dir.Path != h.Dir.Path) && d.Into == "":
+			h.Inform("warning: job %s is not a --here or batch job of this directory, so this job gets only those of its files that you have fetched", cli.JobRef(j))
 		case p == nil || p.Dir.Path != h.Dir.Path:
 		case j.Spec.Project == nil:
 			if !j.State.Terminal() {
@@ -152,6 +153,15 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 	h.Inform("the job runs in a copy of the directory (%s)%s", cmp.Or(why, "as requested"), takers)
 	h.project = project
 	return h.checkArguments()
+}
+
+// decline keeps a copy from inheriting the fetched files that the user has changed or deleted.
+func (h *hereJob) decline(ctx context.Context) error {
+	service, err := h.App.Connect()
+	if err != nil || h.project == nil {
+		return err
+	}
+	return changes.Decline(ctx, service, h.spec, h.Local)
 }
 
 // replaceEnvironment gives a copy a setup in place of the environment that the command would use on this host.

@@ -1,0 +1,145 @@
+package results
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/rights"
+)
+
+// hereResults returns the tree that a --here job starts with: its project with the changes of its predecessors.
+func (d *directory) hereResults(ctx context.Context) (results entropy.JobResults, err error) {
+	d.merge.ReadTree = d.readTree
+	if err = d.load(ctx); err == nil && len(d.start.Entries) > 0 {
+		d.start.InCopy = true
+		d.start.Tree, err = d.startTree(ctx)
+	}
+	if err == nil {
+		results.Directory, err = json.Marshal(d.start)
+	}
+	return results, err
+}
+
+func (d *directory) startTree(ctx context.Context) ([]byte, error) {
+	checked := map[string]bool{"": true}
+	for _, e := range d.start.Entries {
+		sum := e.Blob().SHA256
+		if !checked[sum] && len(d.store.Missing([]string{sum})) > 0 {
+			return nil, d.gone(ctx, e.Source.Job)
+		}
+		checked[sum] = true
+	}
+	project := d.job.Spec.Project
+	m, err := tree.Stored(d.store, project.SHA256)
+	if err == nil && project.Times != "" {
+		err = d.readBlob(project.Times, func(r io.Reader) error {
+			times, err := io.ReadAll(io.LimitReader(r, tree.MaxManifest))
+			if err != nil {
+				return err
+			}
+			return m.SetTimes(times, time.Unix(0, math.MaxInt64)) // the worker adjusts times in the future
+		})
+	}
+	if err == nil {
+		m, err = d.start.Apply(m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return append(m.Encode(), m.EncodeTimes()...), nil
+}
+
+func (d *directory) readBlob(sum string, use func(io.Reader) error) error {
+	r, _, err := d.store.Open(sum)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	return use(r)
+}
+
+func (d *directory) readTree(j *entropy.Job, t *entropy.Attempt, files *entropy.FileDelivery) (shipped.State, error) {
+	s, err := shipped.ReadTree(j, t, files, d.readBlob)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		err = changesGone(shipped.Name(j))
+	}
+	return s, err
+}
+
+// mayInherit reports whether the job may start with the files of another job of its tenant. A --here job takes only
+// those of its owner and directory, and no other job takes those of a --here job, which are private.
+func (d *directory) mayInherit(ctx context.Context, up *entropy.Job) (bool, error) {
+	if d.job.Spec.Here == nil {
+		return up.Spec.Here == nil, nil
+	}
+	if !shipped.SameDirectory(&d.job.Spec, &up.Spec) {
+		return false, nil
+	}
+	same, err := d.sameOwner(ctx, up)
+	if err == nil && !same {
+		d.notef("job %s belongs to another user, so this job starts without its files", shipped.Name(up))
+	}
+	return same, err
+}
+
+// sameOwner also tells a user from a removed one with the same name.
+func (d *directory) sameOwner(ctx context.Context, up *entropy.Job) (bool, error) {
+	if up.Principal != d.job.Principal || d.cluster.User == nil {
+		return up.Principal == d.job.Principal, nil
+	}
+	who, ok := d.cluster.User(up.Principal)
+	if !ok || who.Since.IsZero() {
+		return true, nil
+	}
+	up, err := rights.Submitted(ctx, d.cluster.Records, up)
+	return err == nil && up.CreatedAt.Before(who.Since) == d.job.CreatedAt.Before(who.Since), err
+}
+
+// maxNotes bounds the notes about single jobs, which may be the members of a large array.
+const maxNotes = 8
+
+func (d *directory) notef(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); len(d.start.Notes) < maxNotes && !slices.Contains(d.start.Notes, text) {
+		d.start.Notes = append(d.start.Notes, text)
+	}
+}
+
+// noteDeleted reports the missing files of an indirect dependency. Those of a direct one fail the job.
+func (d *directory) noteDeleted(job string) {
+	if d.job.Spec.Here != nil {
+		d.notef("the files of job %s were deleted, so this job starts without them", job)
+	}
+}
+
+// expired reports whether the changes that a job saved last have expired.
+func (d *directory) expired(j *entropy.Job) bool {
+	saved, _ := shipped.LastSaved(j)
+	return saved != nil && slices.ContainsFunc(saved.Deliveries, func(f entropy.FileDelivery) bool {
+		return f.Changes != nil && d.cluster.Now().After(f.ExpiresAt)
+	})
+}
+
+// checkComplete returns an error if a dependency succeeded, but not all of its changes were stored.
+func checkComplete(up *entropy.Job) error {
+	if t := up.LastAttempt(); t != nil && up.State == entropy.Succeeded {
+		for _, files := range t.Deliveries {
+			if files.Problem != "" {
+				return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, but %s", shipped.Name(up), files.Problem)
+			}
+		}
+	}
+	return nil
+}
+
+func changesGone(job string) error {
+	return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which have expired or were deleted; "+
+		"submit both jobs again, or only this one without --after if you have fetched the files", job)
+}

@@ -1,0 +1,75 @@
+package changes
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// Decline keeps a --here job from inheriting the files that the user fetched into dir, and then changed or deleted. To the
+// control plane, a deleted or reverted file looks like one that was never fetched.
+func Decline(ctx context.Context, service entropy.Service, spec *entropy.JobSpec, dir string) error {
+	if len(spec.After) == 0 {
+		return nil
+	}
+	d, err := OpenDirectory(dir)
+	if err != nil {
+		return err
+	}
+	defer d.root.Close()
+	var changed []shipped.Entry
+	for name, f := range d.record.latest {
+		if _, job, _ := strings.Cut(f.owner, "-"); d.version(ctx, name) != f.version {
+			changed = append(changed, shipped.Entry{Kind: tree.File, Path: name, SHA256: f.version, Writer: job, At: time.UnixMilli(f.ended)})
+		}
+	}
+	if len(changed) > shipped.MaxDeclined { // dropping the files of unrelated jobs costs requests, so do it only for a long list
+		chain, err := chainOf(ctx, service, spec)
+		if err != nil {
+			return err
+		}
+		changed = slices.DeleteFunc(changed, func(e shipped.Entry) bool { return !chain[e.Writer] })
+	}
+	if len(changed) > shipped.MaxDeclined {
+		return entropy.Errorf(entropy.CodeInvalid, "more than %d fetched files of the job's dependencies were changed or deleted; "+
+			"leave out the dependencies to ship the directory as it is", shipped.MaxDeclined)
+	}
+	marks := make([]string, len(changed))
+	for i := range changed {
+		marks[i] = changed[i].Mark()
+	}
+	slices.Sort(marks)
+	spec.Here.Declined = strings.Join(marks, " ")
+	return nil
+}
+
+// chainOf returns the names of the jobs whose files a job may inherit.
+func chainOf(ctx context.Context, service entropy.Service, spec *entropy.JobSpec) (map[string]bool, error) {
+	names, seen := map[string]bool{}, map[entropy.JobID]bool{}
+	for queue := predecessors(spec); len(queue) > 0; queue = queue[1:] {
+		if seen[queue[0]] {
+			continue
+		}
+		seen[queue[0]] = true
+		up, err := service.Job(ctx, queue[0])
+		if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
+			return nil, err
+		}
+		if err != nil || !shipped.SameDirectory(spec, &up.Spec) {
+			continue
+		}
+		jobs, err := members(ctx, service, up)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range jobs {
+			names[shipped.Name(j)], queue = true, append(queue, predecessors(&j.Spec)...)
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,226 @@
+package changes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+)
+
+// change is one entry that a job wrote or inherited.
+type change struct {
+	shipped.Entry
+	from  *entropy.Job // the job whose changes include it
+	dated time.Time    // its modification time in the user's directory
+}
+
+// startedFrom reports whether the change was derived from a version.
+func (c *change) startedFrom(version string) bool {
+	return slices.Contains(c.Replaces, fmt.Sprintf("%.16s", version))
+}
+
+// listing collects the changes of the jobs in one fetch.
+type listing struct {
+	Observer
+	*remote
+	added map[entropy.JobID]bool
+
+	own, inherited []*change
+	byPath         map[string][]*change
+
+	stored                      *entropy.Job // the first job whose changes were read
+	inPlace                     bool         // some job ran in the user's directory
+	conflicts, failed, repeated []string
+	missing                     error // the first reason why the fetch is incomplete
+}
+
+const maxConflicts = 8
+
+func newListing(service entropy.Service, o Observer) *listing {
+	return &listing{Observer: o, remote: newRemote(service), added: map[entropy.JobID]bool{}, byPath: map[string][]*change{}}
+}
+
+// changes returns the changes in order of precedence. It omits an inherited one that another member has replaced.
+func (l *listing) changes() []*change {
+	return slices.Concat(l.own, slices.DeleteFunc(slices.Clone(l.inherited), func(c *change) bool {
+		return slices.ContainsFunc(l.byPath[c.Path], func(later *change) bool { return later.At.After(c.At) && later.Supersedes(&c.Entry) })
+	}))
+}
+
+// wrote reports whether the jobs have, or have replaced, a version of a path.
+func (l *listing) wrote(name, version string) bool {
+	return slices.ContainsFunc(l.byPath[name], func(c *change) bool { return versionOf(&c.Entry) == version || c.startedFrom(version) })
+}
+
+// lack records why some changes cannot be fetched. It ignores nil.
+func (l *listing) lack(err error) {
+	if l.missing == nil {
+		l.missing = err
+	} else if err != nil {
+		l.Notef("warning: %v", err)
+	}
+}
+
+func notEnded(j *entropy.Job) error {
+	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; fetch it again when it has ended", shipped.Name(j), j.State)
+}
+
+// add lists the changes of a job, or of an array's members.
+func (l *listing) add(ctx context.Context, j *entropy.Job) error {
+	jobs, err := members(ctx, l.service, j)
+	if err != nil {
+		return err
+	}
+	switch pruned := CheckMembers(j); {
+	case !j.State.Terminal():
+		l.lack(notEnded(j))
+	case pruned != nil:
+		l.lack(pruned)
+	case j.Array != nil && len(jobs) < j.Array.Count:
+		l.Notef("warning: %d of %d members never started", j.Array.Count-len(jobs), j.Array.Count)
+	}
+	if j.Spec.Here != nil { // the last saved version wins, as it does for a dependent job
+		ended := func(m *entropy.Job) time.Time { return *cmp.Or(m.FinishedAt, &m.CreatedAt) }
+		slices.SortStableFunc(jobs, func(a, b *entropy.Job) int { return ended(b).Compare(ended(a)) })
+	}
+	for i := 0; i < len(jobs) && err == nil; i++ {
+		err = l.addJob(ctx, jobs[i])
+	}
+	return err
+}
+
+// addJob lists the changes of a job's attempts. As in a local rerun, a later attempt's file wins.
+func (l *listing) addJob(ctx context.Context, j *entropy.Job) error {
+	if !j.State.Terminal() {
+		l.missing = cmp.Or(l.missing, notEnded(j))
+		return nil
+	}
+	j, err := Await(ctx, l.service, j, l.Notef)
+	if err != nil {
+		return err
+	}
+	if shipped.RanInPlace(j) {
+		l.inPlace = true
+		return nil
+	}
+	if l.lack(cmp.Or(j.CheckFiles(), CheckArrived(j))); j.FilesDeletedAt != nil {
+		return nil
+	}
+	if j.State != entropy.Succeeded {
+		l.failed = append(l.failed, shipped.Name(j))
+	}
+	attempts := current(j)
+	if t := j.LastAttempt(); j.Spec.Here == nil && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
+		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(attempts) {
+			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(attempts))
+		}
+	}
+	writer := map[string]int{} // the last attempt that wrote each path
+	for i := len(attempts) - 1; i >= 0 && err == nil; i-- {
+		err = l.addAttempt(ctx, j, &attempts[i], writer)
+	}
+	if saved, _ := shipped.LastSaved(j); err == nil && j.Spec.Here != nil && saved == nil {
+		return l.addPredecessors(ctx, j)
+	}
+	return err
+}
+
+// current returns the attempts whose changes count. Those of a --here job include the changes of earlier attempts.
+func current(j *entropy.Job) []entropy.Attempt {
+	if j.Spec.Here != nil {
+		return shipped.SinceSaved(j)
+	}
+	return j.Attempts
+}
+
+func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt, writer map[string]int) error {
+	if t.StartedAt != nil && t.Usage == nil && len(t.Deliveries) == 0 {
+		l.Notef("warning: %s", shipped.Unsaved(j, t))
+	}
+	read := func(sum string, use func(io.Reader) error) error {
+		return l.readBlob(ctx, j.ID, sum, func(r *blobReader) error { return use(r) })
+	}
+	byRank := func(a, b entropy.FileDelivery) int { return t.Member(a.AssignmentID) - t.Member(b.AssignmentID) }
+	for _, d := range slices.SortedFunc(slices.Values(t.Deliveries), byRank) {
+		if d.Problem != "" {
+			l.lack(fmt.Errorf("job %s on worker %s: %s", shipped.Name(j), shipped.WorkerOf(t, d.AssignmentID), d.Problem))
+		}
+		if d.Changes == nil {
+			continue
+		}
+		s, err := shipped.ReadTree(j, t, &d, read)
+		if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeInvalid {
+			l.lack(err)
+			continue
+		} else if err != nil {
+			return err
+		}
+		s.Entries = slices.DeleteFunc(s.Entries, func(e shipped.Entry) bool {
+			writer[e.Path] = max(writer[e.Path], t.Number)
+			return writer[e.Path] != t.Number
+		})
+		l.addState(j, t, &s)
+	}
+	return nil
+}
+
+func (l *listing) addState(j *entropy.Job, t *entropy.Attempt, s *shipped.State) {
+	l.stored = cmp.Or(l.stored, j)
+	for _, text := range s.Conflicts {
+		if len(l.conflicts) < maxConflicts && !slices.Contains(l.conflicts, text) {
+			l.conflicts = append(l.conflicts, text)
+		}
+	}
+	slices.SortFunc(s.Entries, func(a, b shipped.Entry) int { return shipped.ByContent(&a, &b) })
+	for _, e := range s.Entries {
+		c, list := &change{Entry: e, from: j}, &l.own
+		if !e.At.Equal(*t.EndedAt) {
+			list = &l.inherited
+			if slices.ContainsFunc(l.byPath[e.Path], func(old *change) bool { return old.Writer == e.Writer && old.At.Equal(e.At) }) {
+				continue
+			}
+		}
+		*list, l.byPath[e.Path] = append(*list, c), append(l.byPath[e.Path], c)
+	}
+}
+
+// addPredecessors lists the changes that a --here job would have started with, if it saved none itself.
+func (l *listing) addPredecessors(ctx context.Context, j *entropy.Job) error {
+	for _, id := range predecessors(&j.Spec) {
+		if l.added[id] {
+			continue
+		}
+		l.added[id] = true
+		up, err := l.service.Job(ctx, id)
+		switch {
+		case entropy.ErrorCode(err) == entropy.CodeNotFound:
+			l.lack(err)
+		case err != nil:
+			return err
+		case up.Spec.Project == nil || up.Principal != j.Principal || !shipped.SameDirectory(&up.Spec, &j.Spec):
+		case up.Spec.Batch != nil:
+			l.Notef("warning: job %s saved no files, so fetch its dependency %s separately", shipped.Name(j), shipped.Name(up))
+		default:
+			if err := l.add(ctx, up); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// predecessors returns the job that a job retries, and its dependencies.
+func predecessors(spec *entropy.JobSpec) (ids []entropy.JobID) {
+	if spec.RetryOf != "" {
+		ids = append(ids, spec.RetryOf)
+	}
+	for _, d := range spec.After {
+		ids = append(ids, d.Job)
+	}
+	return ids
+}

@@ -1,0 +1,58 @@
+package changes
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
+)
+
+// minRecovery is how long the control plane must still keep a result for a fetch to replace it without a local copy.
+const minRecovery = 7 * 24 * time.Hour
+
+// recovery finds out whether results that were fetched earlier can be fetched again.
+type recovery struct {
+	*remote
+	jobs map[entropy.JobID]map[[2]string]string // the command, by path and version
+}
+
+// command returns the command that fetches a result again, or "" if that is not certain to work.
+func (r *recovery) command(ctx context.Context, name string, f fetched) string {
+	if r.jobs == nil {
+		r.jobs = map[entropy.JobID]map[[2]string]string{}
+	}
+	if r.jobs[f.from] == nil {
+		r.jobs[f.from] = r.load(ctx, f.from)
+	}
+	return r.jobs[f.from][[2]string{name, f.version}]
+}
+
+// load ignores errors, after which the caller keeps a local copy.
+func (r *recovery) load(ctx context.Context, id entropy.JobID) map[[2]string]string {
+	commands := map[[2]string]string{}
+	j, err := r.service.Job(ctx, id)
+	if err != nil {
+		return commands
+	}
+	ref := string(j.ID)
+	if j.Number != 0 {
+		ref = strconv.FormatUint(j.Number, 10)
+	}
+	for _, t := range current(j) {
+		for _, d := range t.Deliveries {
+			if d.Changes == nil || time.Until(d.ExpiresAt) < minRecovery {
+				continue
+			}
+			text := fmt.Sprintf("entropy fetch %s -O DIR (until %s)", ref, d.ExpiresAt.Format(time.DateOnly))
+			m, err := r.manifest(ctx, id, d.Changes.SHA256)
+			for i := 0; err == nil && i < len(m.Entries); i++ {
+				e := shipped.FromTree(&m.Entries[i], m.Blobs)
+				commands[[2]string{e.Path, versionOf(&e)}] = text
+			}
+		}
+	}
+	return commands
+}
