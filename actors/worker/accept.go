@@ -414,7 +414,10 @@ func (n *Node) confine(item *supervisor.StartItem, a *entropy.Assignment) {
 	}
 	item.Same, item.Program = run, run.Program.Path
 	if a.Spec.Batch != nil || a.Spec.Here != nil {
-		item.Worker = n.conf.Name
+		if item.Worker, item.OwnPath = n.conf.Name, true; n.allow != nil {
+			p, err := n.allow.Policy()
+			item.OwnPath = err == nil && p.Shipped
+		}
 	}
 	if run.Dir != "" {
 		item.Assignment.Spec.Cwd = run.Dir

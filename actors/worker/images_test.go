@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container/containertest"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+	"github.com/entropy-fabric/entropy/project"
 )
 
 // registrations is a control plane that records the container label of every registration.
@@ -179,5 +180,21 @@ func TestRuntimeErrorIsReported(t *testing.T) {
 	const want = "docker does not work: Cannot connect to the Docker daemon"
 	if got := n.exec.runtimeError.Load(); got != want || strings.Count(log.String(), want) != 1 || !n.exec.rulesDue.Load() {
 		t.Errorf("error %q, log:\n%s", got, &log)
+	}
+}
+
+func TestHereInAnImage(t *testing.T) {
+	rt, f := containertest.Fake(t), &registrations{fabric: newFabric(t)}
+	f.startNode(Config{Service: f, Exec: true, ContainerRuntime: container.Docker})
+	f.awaitLabel(t, 1, container.Docker)
+	spec := script("true")
+	spec.Image, spec.Here = "image", &entropy.Here{Dir: entropy.Directory{Path: "/srv/proj"}, Copy: true}
+	var err error
+	spec.Project, _, err = project.Upload(t.Context(), f.sys, t.TempDir(), project.Options{})
+	f.must(err)
+	f.awaitDone(t, f.submit("a", spec))
+	args := rt.Asked(t, "run")
+	if !strings.Contains(args, "--workdir=/srv/proj") || strings.Count(args, "=/srv/proj") != 2 || !strings.Contains(args, "no-new-privileges") {
+		t.Errorf("the copy is not mounted at its own path: %s", args)
 	}
 }

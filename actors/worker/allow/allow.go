@@ -22,7 +22,7 @@ type Policy struct {
 	Users       []string  `json:"users"` // user names, or tenants as tenant:NAME; nil allows all, empty allows none
 	Commands    []Command `json:"commands"`
 	Guests      bool      `json:"guests"`      // member 0 of a multi-node job may start any program on this worker
-	Shipped     bool      `json:"shipped"`     // a job may run a file uploaded with it
+	Shipped     bool      `json:"shipped"`     // a job may run a file uploaded with it, and see its copy at the submitter's path
 	Directories []string  `json:"directories"` // allowed working directories, with subdirectories; a fresh workspace is always allowed
 	Env         []string  `json:"env"`         // environment variables that a job may set
 	Secrets     []string  `json:"secrets"`     // files that a job may read as secrets

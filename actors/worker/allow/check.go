@@ -85,8 +85,14 @@ func (p *Policy) checkVariables(spec *entropy.JobSpec) error {
 	if len(names) > 1 {
 		text = "variables " + human.Some(names, maxNamed)
 	}
-	if spec.Batch != nil {
+	switch {
+	case spec.Batch != nil:
 		text += "; use sbatch --export=NONE, or list the variables that the job needs"
+	case spec.Here == nil || spec.Image != "":
+	case spec.Cwd != "":
+		text += `; --here exports all your variables, so use --cwd "$PWD" instead`
+	default:
+		text += "; --here exports all your variables, so use --project . instead"
 	}
 	return refused("jobs to set the environment %s", text)
 }

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
@@ -70,7 +71,7 @@ func failActivation(c *entropy.Completion, err error) error {
 }
 
 // addVariables adds the variables of an activated environment. The job's own variables take precedence, except that a
-// search path may be extended. A batch job's variables do not take precedence, because they are only a copy of the
+// search path may be extended. Exported variables do not take precedence, because they are only a copy of the
 // submitter's shell environment.
 func (r *run) addVariables(variables map[string]string) {
 	if r.activated == nil {
@@ -80,7 +81,7 @@ func (r *run) addVariables(variables map[string]string) {
 	for name, value := range variables {
 		own, set := spec.Env[name]
 		extends := name == "PATH" || strings.HasSuffix(name, "PATH") && strings.Contains(value, own)
-		if (!set || extends || spec.Batch != nil) && !slices.Contains([]string{"", "_", "PWD", "OLDPWD", "SHLVL"}, name) {
+		if (!set || extends || exported.In(spec)) && !slices.Contains([]string{"", "_", "PWD", "OLDPWD", "SHLVL"}, name) {
 			r.activated[name] = value
 		}
 	}

@@ -1,9 +1,7 @@
 package supervisor
 
 import (
-	"cmp"
 	"fmt"
-	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -21,10 +19,10 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	self, err := r.e.ownFile(&it.As)
 	if err == nil {
 		job, err = batch.Prepare(batch.Config{
-			Attempt: it.attempt(), Workdir: r.workdir(), Alias: r.shared, InCopy: it.inCopy(), Inputs: r.dir.Inputs(), Temp: r.temp,
+			Attempt: it.attempt(), Workdir: r.workdir(), Alias: r.view.Workdir(), InCopy: it.inCopy(), Inputs: r.dir.Inputs(), Temp: r.temp,
 			Program: self, Pass: r.temp + "/" + passFile, OpenMPIHosts: r.temp + "/" + mpiHosts, MPICHHosts: r.temp + "/" + mpichHosts,
-			Path: cmp.Or(os.Getenv("PATH"), DefaultPath), Devices: it.GPUs.Environ, Warnings: r.copy.Warnings(), MaxLog: DefaultMaxLog,
-			Home: r.home, Inherited: it.inherited, Elapsed: r.clock.Elapsed,
+			Devices: it.GPUs.Environ, Warnings: r.copy.Warnings(), MaxLog: DefaultMaxLog,
+			Inherited: it.inherited, Elapsed: r.clock.Elapsed,
 			Denied: func(err error) error { return denied(&it.As, err) },
 			Signal: func(number unix.Signal, steps bool) bool { return r.deliver(number, Signal{Steps: steps}) },
 			Stop:   func(reason entropy.Reason) { r.e.watch.Stop(it.Assignment.AssignmentID, reason) },

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
@@ -45,8 +46,11 @@ func (r *run) collect(x *spool.Exit) {
 		w.Given = append(w.Given, r.copy.Inherited()...)
 	}
 	r.copy.PreventLosses(&x.Completion)
-	if r.box != nil {
+	if w.Names = map[string]string{}; r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
+	}
+	if own := r.view.Path(); own != "" {
+		w.Names[own] = r.dir.Scratch()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -102,7 +106,8 @@ func (r *run) noteUndeclared(x *spool.Exit) {
 	case discards && !collect.SavesCopy(spec, c):
 		x.Changes, err = true, undeclared.Discard(r.dir)
 	case r.plan.Project != "":
-		x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As, r.placed, spec.Here != nil)
+		x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As,
+			&changes.Start{Placed: r.placed, Continued: spec.Here != nil, Aliases: []string{r.view.Path(), r.shared}})
 	case spec.Actor || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
 	default:
 		if note := undeclared.Note(r.dir, spec, c.Artifacts); note != "" {

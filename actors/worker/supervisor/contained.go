@@ -56,6 +56,10 @@ func (r *run) contain(job *jobenv.Environment) (program, error) {
 		spec.Workdir = cwd
 		spec.Mounts = append(spec.Mounts, container.Mount{Source: cwd, Target: cwd})
 	}
+	if own := r.view.Path(); own != "" {
+		spec.Workdir = own
+		spec.Mounts = append(spec.Mounts, container.Mount{Source: r.dir.Scratch(), Target: own})
+	}
 	vars := map[string]string{"TMPDIR": boxTemp}
 	spec.Mounts = append(spec.Mounts, container.Mount{Source: r.e.root.Temp(a.AssignmentID), Target: boxTemp})
 	for _, v := range r.variables(job, nil) {
@@ -75,6 +79,9 @@ func (r *run) contain(job *jobenv.Environment) (program, error) {
 	}
 	if err := job.Contain(&spec, rt, r.dir.Path(), func() jobenv.Image { return r.inspectImage(&spec) }); err != nil {
 		return program{}, workerFault(err)
+	}
+	if r.view.Path() != "" && spec.User == "" { // a user implies it
+		spec.Flags = append(spec.Flags, "--security-opt=no-new-privileges")
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -43,7 +43,7 @@ type StartItem struct {
 	Runtime    *container.Runtime `json:"runtime,omitempty"`  // the container runtime; nil if the job has no image
 	GPUs       device.Grant       `json:"gpus,omitzero"`      // settings that expose its GPUs
 	As         runas.Account      `json:"as,omitzero"`        // the account that it runs as
-	Worker     entropy.WorkerID   `json:"worker,omitempty"`   // the worker's name; only for a batch job
+	Worker     entropy.WorkerID   `json:"worker,omitempty"`   // the worker's name; only for a job from sbatch or --here
 	Limits     Limits             `json:"limits,omitzero"`    // its resource limits
 	Inherits   *Inheritance       `json:"inherits,omitempty"` // umask and rlimits; nil means the supervisor's own
 	Program    string             `json:"program,omitempty"`  // the file to execute; "" means look up the job's command
@@ -66,6 +66,8 @@ type StartItem struct {
 	SpoolsOutput bool `json:"spools_output,omitempty"`
 	// FilesFollow means that the agent hashes the artifacts of a canceled job, and delivers the changes to a project.
 	FilesFollow bool `json:"files_follow,omitempty"`
+	// OwnPath allows a copy of the submitter's directory to be mounted at that directory's path.
+	OwnPath bool `json:"own_path,omitempty"`
 }
 
 // Reveal merges the secrets into the job's environment, in memory. Call it only after the job has been recorded on
@@ -100,6 +102,8 @@ type Engine struct {
 
 	names    *userdb.DB
 	nameless atomic.Bool // the latest account could not be named, which was logged
+
+	noNewPrivs bool // the supervisor has no_new_privs, so all jobs do
 
 	builds    builds
 	noOverlay sync.Once // logs why overlays fail
@@ -167,7 +171,7 @@ func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, err
 	e.suspects, e.requests = openSuspects(state, e.bootID, log), evacuation.Dir(state)
 	e.parent = &parent{state: state, children: e.children, suspects: e.suspects, log: log}
 	e.account = e.children.findAccount()
-	e.login, e.names = workerVariables(), userdb.New(state)
+	e.login, e.names, e.noNewPrivs = workerVariables(), userdb.New(state), tame()
 	e.users = &runas.Pool{Taken: e.children.takenUsers}
 	if e.jobs, err = guards.Jobs(state); err != nil {
 		return nil, err

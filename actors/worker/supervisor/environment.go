@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 )
@@ -19,6 +20,9 @@ func (r *run) jobEnvironment() *jobenv.Environment {
 	if it.Assignment.Spec.Image != "" { // a process inherits them
 		job.Rlimits = it.inheritance().rlimits()
 	}
+	if r.view.Namespace() != 0 { // a setuid program must not trust paths that the submitter has arranged
+		job.Limits.Tame = true
+	}
 	user := r.e.account
 	if it.As.UID != 0 {
 		user = account{name: it.As.Name, shell: it.As.Shell}
@@ -28,22 +32,22 @@ func (r *run) jobEnvironment() *jobenv.Environment {
 	return job
 }
 
-// nameAccount lets the run's processes look up an account that the worker created, and returns the mount namespace
+// nameAccount lets a job's processes look up an account that the worker created, and returns the mount namespace
 // to start them in. If the worker cannot mount, the job runs without a name.
-func (r *run) nameAccount(job *jobenv.Environment) (userdb.Namespace, error) {
-	if !job.Unlisted || r.box != nil {
+func (e *Engine) nameAccount(it *StartItem, job *jobenv.Environment, setupGroup int) (userdb.Namespace, error) {
+	if !job.Unlisted || it.Assignment.Spec.Image != "" && !it.Assignment.Guest() {
 		return 0, nil
 	}
 	listed := job.Account
 	if job.ManagedHome {
-		listed.Home = r.item.As.Home // all of the account's jobs share the entry, and a guest has another HOME
+		listed.Home = it.As.Home // all of the account's jobs share the entry, and a guest has another HOME
 	}
-	namespace, err := r.e.names.Add(string(r.item.Assignment.AssignmentID), &listed, r.setupGroup)
+	namespace, err := e.names.Add(string(it.Assignment.AssignmentID), &listed, setupGroup)
 	if isShortage(err) {
 		return 0, workerFault(err)
 	}
-	if was := r.e.nameless.Swap(err != nil); err != nil && !was {
-		r.e.log.Warn("job accounts have no names, so programs such as ssh and Apptainer fail; run entropy worker doctor", slog.Any("error", err))
+	if was := e.nameless.Swap(err != nil); err != nil && !was {
+		e.log.Warn("job accounts have no names, so programs such as ssh and Apptainer fail; run entropy worker doctor", slog.Any("error", err))
 	}
 	return namespace, nil
 }
@@ -53,10 +57,11 @@ func (r *run) environ(job *jobenv.Environment) []string {
 	spec := r.withEnvironment()
 	env := make([]string, 0, len(spec.Env)+16)
 	paths := []container.Variable{{Name: "TMPDIR", Value: r.temp}, {Name: "SHELL", Value: job.Account.Shell}}
-	if a := &r.item.Assignment; job.ManagedHome && (a.Guest() || a.Spec.Batch != nil) { // these jobs may have another HOME
+	if a := &r.item.Assignment; job.ManagedHome && (a.Guest() || exported.In(&a.Spec)) { // these jobs may have another HOME
 		paths = append(paths, container.Variable{Name: "XDG_CACHE_HOME", Value: r.item.As.Home + "/.cache"})
 	}
-	if job.Unlisted && r.e.jobs != "" { // Apptainer passes TMPDIR and the ENTROPY_*_DIR variables on, so it must mount their directories
+	// Apptainer passes TMPDIR and the ENTROPY_*_DIR variables on, so it must mount their directories. Links at the own path lead there too.
+	if (job.Unlisted || r.view.Namespace() != 0) && r.e.jobs != "" {
 		paths = append(paths, container.Variable{Name: "APPTAINER_MOUNT", Value: `type=bind,"src=` + r.e.jobs + `","dst=` + r.e.jobs + `"`})
 	}
 	for _, v := range slices.Concat(jobenv.Login(&job.Account), paths, r.e.login) {
@@ -64,7 +69,7 @@ func (r *run) environ(job *jobenv.Environment) []string {
 			env = append(env, v.Name+"="+v.Value)
 		}
 	}
-	return r.batch.Environment(r.variables(job, env))
+	return r.batch.Environment(r.view.Environment(r.variables(job, env)))
 }
 
 // variables appends the job's own variables and those that Entropy sets. Jobs in containers get them too.

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
 	"github.com/entropy-fabric/entropy/internal/files/runnable"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
@@ -70,7 +72,10 @@ func lookup(spec *entropy.JobSpec) (string, error) {
 	if len(spec.Command) == 0 {
 		return "", entropy.Errorf(entropy.CodeInvalid, "the job has no command")
 	}
-	name := spec.Command[0]
+	name, inCopy := spec.Command[0], spec.Here != nil && spec.Cwd == ""
+	if inCopy && ownpath.MayShipProgram(spec) {
+		return filepath.Base(name), nil // a relative name stands for an uploaded program
+	}
 	if strings.Contains(name, "/") {
 		return lookupPath(name, spec)
 	}
@@ -78,6 +83,9 @@ func lookup(spec *entropy.JobSpec) (string, error) {
 		return name, nil
 	}
 	path := searchPath(spec)
+	if inCopy && path != workerPath() {
+		path += ":" + workerPath()
+	}
 	var denied error
 	for _, dir := range filepath.SplitList(path) {
 		if !filepath.IsAbs(dir) {
@@ -181,11 +189,10 @@ func searchPath(spec *entropy.JobSpec) string {
 	if p, ok := spec.Env["PATH"]; ok {
 		return p
 	}
-	if p := os.Getenv("PATH"); p != "" {
-		return p
-	}
-	return DefaultPath
+	return workerPath()
 }
+
+func workerPath() string { return cmp.Or(os.Getenv("PATH"), DefaultPath) }
 
 func executable(path string) error {
 	fi, err := os.Stat(path)

@@ -45,16 +45,16 @@ func (r *run) makeWorkspace() error {
 		return r.dir.Make() // no reuse, because the worker itself puts files there
 	}
 	of := owner{a.Spec.Tenant, a.Submitter, as.UID, as.GID, as.Own}
-	if r.place = r.e.spares.take(a.AssignmentID, of, r.array()); r.place != nil {
+	if r.place = r.e.spares.take(a.AssignmentID, of, r.item.array()); r.place != nil {
 		return nil
 	}
 	r.place = &place{id: a.AssignmentID, owner: of}
 	return r.dir.Make()
 }
 
-// array returns the ID of the array that the run's job belongs to, or "".
-func (r *run) array() entropy.JobID {
-	if m := r.item.Assignment.Spec.Array; m != nil {
+// array returns the ID of the array that the job belongs to, or "".
+func (it *StartItem) array() entropy.JobID {
+	if m := it.Assignment.Spec.Array; m != nil {
 		return m.Of
 	}
 	return ""
@@ -70,7 +70,7 @@ func (r *run) makeTemp() (err error) {
 // members of the same array.
 func (r *run) assignAccount() error {
 	p := r.place
-	if p != nil && p.array != "" && p.array == r.array() {
+	if p != nil && p.array != "" && p.array == r.item.array() {
 		r.borrow(p.user)
 		return nil
 	}
@@ -81,7 +81,7 @@ func (r *run) assignAccount() error {
 		return err
 	}
 	r.e.users.Return(p.user)
-	p.array, p.user, p.found = r.array(), r.lent(), foundProgram{}
+	p.array, p.user, p.found = r.item.array(), r.lent(), foundProgram{}
 	r.e.spares.mark(p)
 	return nil
 }

@@ -1,10 +1,10 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobenv"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/meter"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
@@ -48,6 +49,8 @@ type run struct {
 	console *console     // nil unless the job is interactive
 	batch   *batch.Job   // nil unless it is a batch job; set under mu
 	copy    *jobdir.Copy // its copy of the submitter's directory; nil unless that copy's state is saved
+
+	view *ownpath.View // nil unless the job is from sbatch or --here
 
 	releaseHome func() // nil unless it holds the home of a lasting account
 
@@ -251,28 +254,23 @@ func (r *run) execute(x *spool.Exit) error {
 	b.out.attach(r.newLog(workspace.Stdout), r.console.tap(0))
 	stderr := r.newLog(workspace.Stderr)
 	if r.item.Note != "" {
-		note := fmt.Sprintf("[entropy: %s]\n", r.item.Note)
-		_, _ = io.WriteString(stderr, note) // never fails
-		r.console.say(note)
+		r.notef(stderr, "%s", r.item.Note)
 	}
 	b.err.attach(stderr, r.console.tap(1))
 	unlock, err := r.lockDirectory(&x.Completion, stderr)
-	if err == nil {
-		err = r.console.await(r.halted, r.e.closing)
+	steps := []func() error{
+		func() error { return r.console.await(r.halted, r.e.closing) },
+		func() error { return r.setUpTogether(&x.Completion, stderr) },
+		r.stampProject,
+		func() error { return r.retryOnShortage(func() error { return r.openView(&x.Completion, stderr) }) },
+		func() error { return r.restoreCopy(&x.Completion, stderr) },
+		func() error { return r.beginBatch(b, &x.Completion) },
+	}
+	for i := 0; i < len(steps) && err == nil; i++ {
+		err = steps[i]()
 	}
 	if err == nil {
-		err = r.setUpTogether(&x.Completion, stderr)
-	}
-	if err == nil {
-		err = r.stampProject()
-	}
-	if err == nil {
-		err = r.restoreCopy(&x.Completion, stderr)
-	}
-	if err == nil {
-		err = r.beginBatch(b, &x.Completion)
-	}
-	if err == nil {
+		r.view.Begin(&x.Completion)
 		defer r.e.suspects.enter(r.item.Assignment.JobID, r.halted)()
 		err = r.retryOnShortage(func() error { return r.spawn(b) })
 	}
@@ -283,6 +281,7 @@ func (r *run) execute(x *spool.Exit) error {
 		}
 	}
 	r.console.settle()
+	r.view.Close(&x.Completion)
 	r.batch.End(&x.Completion)
 	unlock()
 	lost := r.endLogs(x, b)
@@ -311,8 +310,8 @@ func (r *run) execute(x *spool.Exit) error {
 func (r *run) spawn(b *slot) error {
 	job := r.jobEnvironment()
 	p, err := r.program(job)
-	if err == nil {
-		p.namespace, err = r.nameAccount(job)
+	if p.namespace = r.view.Namespace(); err == nil && p.namespace == 0 {
+		p.namespace, err = r.e.nameAccount(&r.item, job, r.setupGroup)
 	}
 	if err == nil {
 		err = r.offerCLI(p.env)
@@ -329,6 +328,9 @@ func (r *run) spawn(b *slot) error {
 	attr := &syscall.ProcAttr{Dir: r.workdir(), Env: p.env,
 		Files: []uintptr{r.e.null.Fd(), b.out.w.Fd(), b.err.w.Fd()},
 		Sys:   &syscall.SysProcAttr{Setpgid: !session, Setsid: session}}
+	if r.box == nil {
+		attr.Dir = cmp.Or(r.view.Path(), attr.Dir)
+	}
 	if err := r.console.connect(attr, b.out.w); err != nil {
 		return fmt.Errorf("attach the client: %w", err)
 	}
@@ -348,7 +350,9 @@ func (r *run) spawn(b *slot) error {
 		r.killUnreported(b)
 	}
 	if err != nil {
-		return r.item.As.Do(func() error { return denied(&r.item.As, notRun(p.path, attr.Dir, err)) })
+		return r.view.Namespace().Do(func() error {
+			return r.item.As.Do(func() error { return denied(&r.item.As, notRun(p.path, attr.Dir, err)) })
+		})
 	}
 	r.console.started()
 	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, session: session,
@@ -392,6 +396,11 @@ func (r *run) program(job *jobenv.Environment) (program, error) {
 	}
 	if p := r.item.Program; p != "" {
 		return program{path: p, argv: spec.Command, env: r.environ(job)}, nil
+	}
+	if r.view != nil {
+		env := r.environ(job)
+		path, argv, err := r.view.FindProgram(env, lookup)
+		return program{path: path, argv: argv, env: env}, err
 	}
 	path, err := r.findProgram(spec)
 	return program{path: path, argv: spec.Command, env: r.environ(job)}, err

@@ -159,14 +159,6 @@ func (r *run) noteReader(x *spool.Exit) {
 	}
 }
 
-// homes returns the candidates for the run's HOME, best first.
-func (r *run) homes() []string {
-	if as := &r.item.As; as.UID != 0 {
-		return []string{as.Home}
-	}
-	return []string{r.e.account.home, os.Getenv("HOME")}
-}
-
 // home returns a writable HOME for the run: the account's home, then the worker's HOME if the job runs as the worker,
 // and otherwise the run's TMPDIR.
 func (r *run) home() (found string) {
@@ -176,11 +168,15 @@ func (r *run) home() (found string) {
 	case as.Allotted:
 		return as.Home
 	}
-	if found = r.temp; !slices.ContainsFunc(r.homes(), filepath.IsAbs) {
+	homes := []string{r.item.As.Home}
+	if r.item.As.UID == 0 {
+		homes = []string{r.e.account.home, os.Getenv("HOME")}
+	}
+	if found = r.temp; !slices.ContainsFunc(homes, filepath.IsAbs) {
 		return found
 	}
 	_ = r.item.As.Do(func() error {
-		for _, dir := range r.homes() {
+		for _, dir := range homes {
 			if filepath.IsAbs(dir) && unix.Faccessat(unix.AT_FDCWD, dir+"/", unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil {
 				found = dir
 				break

@@ -16,7 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
@@ -201,8 +201,8 @@ func (r *run) runSetup(c *entropy.Completion, log *workspace.Log, script, cwd st
 	spec.Command, spec.Cwd, spec.Checkpoint, spec.Console, spec.Nodes = SetupCommand(script), cwd, nil, nil, nil
 	child.item.Program, child.item.Same, child.activated = shellPath, exact.Run{}, r.activated
 	child.item.Assignment.Rank, child.item.Assignment.Members, child.item.Assignment.Places = 0, 0, nil
-	if spec.Batch != nil {
-		spec.Env = batch.SetupVariables(spec.Env, &r.item.As)
+	if exported.In(spec) {
+		spec.Env = exported.ForSetup(spec.Env, &r.item.As, workerPath())
 	}
 	var b *slot
 	if err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.getWithReserve(&r.item.As); return err }); err != nil {
@@ -274,9 +274,10 @@ func (r *run) withEnvironment() *entropy.JobSpec {
 	changed := *spec
 	changed.Setup, changed.Env = nil, make(map[string]string, len(spec.Env)+1)
 	maps.Copy(changed.Env, spec.Env)
+	exported.Deactivate(changed.Env, spec)
 	changed.Env[envEnvironment] = r.plan.Setup.Environment.Dir()
 	changed.Env["PATH"] = r.plan.Setup.Environment.Dir() + "/bin:" + searchPath(spec)
-	changed.Env[recipe.ProjectVariable] = cmp.Or(r.shared, r.dir.Scratch()) // MPI launchers copy it to other hosts
+	changed.Env[recipe.ProjectVariable] = cmp.Or(r.shared, r.view.Path(), r.dir.Scratch()) // MPI launchers copy it to other hosts
 	maps.Copy(changed.Env, r.activated)
 	return &changed
 }

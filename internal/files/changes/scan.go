@@ -42,6 +42,7 @@ type Start struct {
 	Entries   map[string]*tree.Entry // by path
 	Placed    time.Time              // see [collect.Wanted]
 	Continued bool                   // see [List]
+	Aliases   []string               // other paths at which the job saw the directory; "" is ignored
 }
 
 // Scan lists the entries of dir that are new, written or deleted, except environments, caches and .git.
@@ -124,8 +125,10 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 		if strings.Contains(target, "\n") {
 			return fs.ErrInvalid
 		}
-		if strings.HasPrefix(target, root.Name()+"/") {
-			target, _ = filepath.Rel(path.Join(root.Name(), name, ".."), target) // cannot fail: both paths are absolute
+		for _, dir := range append([]string{root.Name()}, start.Aliases...) {
+			if dir != "" && strings.HasPrefix(target+"/", dir+"/") {
+				target, _ = filepath.Rel(path.Join(dir, name, ".."), target) // cannot fail: both paths are absolute
+			}
 		}
 		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Link, Path: name, Target: target})
 	case 0:

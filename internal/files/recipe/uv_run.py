@@ -97,11 +97,20 @@ def obstacle(options: dict[str, str], command: str) -> str:
         pin = next(filter(None, (pinned(d) for d in above if root in d.parents)), pinned(root))
         if pin != pinned(root) and not (b"%d.%d.%d." % sys.version_info[:3]).startswith(pin + b"."):
             return "another .python-version applies"
-    if "--active" not in options and any((d / ".venv/pyvenv.cfg").exists() for d in (root, *root.parents) if d not in top.parents):
+    if "--active" not in options and any(has_venv(d) and not shows_environment(d) for d in (root, *root.parents) if d not in top.parents):
         return "the job has made its own .venv"
     if built["stale"] and not options.keys() & {"--frozen", "--no-sync"}:
         return "uv.lock may be out of date"
     return ""
+
+
+def has_venv(directory: Path) -> bool:
+    return (directory / ".venv/pyvenv.cfg").exists()
+
+
+def shows_environment(directory: Path) -> bool:
+    """Reports whether the worker has linked this environment into the directory as .venv."""
+    return has_venv(directory) and (directory / ".venv/pyvenv.cfg").samefile(ENV / "pyvenv.cfg")
 
 
 def pinned(directory: Path) -> bytes:
@@ -125,6 +134,10 @@ def run(args: list[str]) -> None:
             sys.stderr.flush()
             if "--active" in args and "--no-sync" not in args and os.environ.get("VIRTUAL_ENV") == str(ENV):
                 del os.environ["VIRTUAL_ENV"]  # uv would try to change it, and it is read-only
+            start = Path(options.get("--directory", "."), options.get("--project", ".")).resolve()
+            project = next((d for d in (start, *start.parents) if (d / "uv.lock").is_file()), start)
+            if shows_environment(project):  # the same applies to .venv
+                os.environ.setdefault("UV_PROJECT_ENVIRONMENT", os.environ.get("TMPDIR", str(project)) + "/.uv-environment")
         else:
             os.environ["VIRTUAL_ENV"] = str(ENV)
             args[at + 1 : at + 1] = [flag for flag in ("--active", "--no-sync") if flag not in options]

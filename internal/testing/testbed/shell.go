@@ -118,7 +118,13 @@ func (s *Shell) serve(command, flags string) *Process {
 // waits until it has registered.
 func (s *Shell) Worker(name, flags string) *Process {
 	s.bed.TB.Helper()
-	p := s.Start(name, fmt.Sprintf("entropy worker --name %s --data %[1]s --token-file control/worker.token "+
+	return s.WorkerUnder("", name, flags)
+}
+
+// WorkerUnder is like Worker, but starts it through a wrapper command.
+func (s *Shell) WorkerUnder(wrapper, name, flags string) *Process {
+	s.bed.TB.Helper()
+	p := s.Start(name, wrapper+fmt.Sprintf(" entropy worker --name %s --data %[1]s --token-file control/worker.token "+
 		"--no-gossip --no-discovery --container-runtime none %s", name, flags)).stopInOrder()
 	p.Await(`"registered"`)
 	return p

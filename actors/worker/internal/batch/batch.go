@@ -27,7 +27,7 @@ import (
 type Config struct {
 	jobdir.Attempt
 	Workdir string
-	Alias   string // a path of Workdir that is the same on all nodes, or ""
+	Alias   string // the path of Workdir that the job uses, which is the same on all nodes, or ""
 	InCopy  bool   // Workdir is a copy of the submitter's directory
 	Inputs  string // the directory with the script
 	Temp    string // the run's TMPDIR
@@ -36,12 +36,10 @@ type Config struct {
 	Pass                     string // the credentials file of a job with several nodes
 	OpenMPIHosts, MPICHHosts string // mpirun's host files; Prepare writes them for a job with one node
 
-	Path     string   // the worker's PATH
 	Devices  []string // the variables that name the job's GPUs, as NAME=VALUE
 	Warnings []string // for the beginning of the job's error file
 	MaxLog   int64    // bytes that the log keeps of each stream
 
-	Home      func() string                                // returns a HOME that the job can write to
 	Inherited func() (umask int, stack uint64, known bool) // returns the settings that the job's process starts with
 	Denied    func(error) error                            // adds a hint to a permission error
 

@@ -8,11 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
-	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -24,11 +22,11 @@ func (j *Job) Environment(list []string) []string {
 	if j == nil {
 		return list
 	}
-	env, given := make(map[string]string, len(list)+32), j.Assignment.Spec.Env
-	for _, entry := range list {
-		name, value, _ := strings.Cut(entry, "=")
-		env[name] = value
-	}
+	return exported.Edit(list, j.addVariables)
+}
+
+func (j *Job) addVariables(env map[string]string) {
+	given := j.Assignment.Spec.Env
 	for _, name := range []string{"RANK", "LOCAL_RANK", "NODE_RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT"} { // they would be wrong for srun's tasks
 		if _, own := given[name]; !own {
 			delete(env, name)
@@ -44,42 +42,10 @@ func (j *Job) Environment(list []string) []string {
 		delete(env, name)
 	}
 	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]
-	if !mayUse(j.As, env["TMPDIR"], unix.W_OK) {
-		env["TMPDIR"] = j.Temp
-	}
-	path := j.steps.Bin() + ":" + env["PATH"]
-	if j.InCopy { // the submitter's paths may not exist here
-		path += ":" + j.Path
-	}
-	if !mayUse(j.As, env["HOME"], 0) || j.InCopy && !mayUse(j.As, env["HOME"], unix.W_OK) {
-		env["HOME"] = j.Home()
-	}
-	redirectCaches(env, j.As)
-	env["PATH"], env["PWD"], env[step.EnvDir] = path, j.steps.Workdir, j.steps.Dir
+	env["PATH"], env[step.EnvDir] = j.steps.Bin()+":"+env["PATH"], j.steps.Dir
 	if j.login {
 		env["ENTROPY_BASH_ENV"], env["BASH_ENV"] = env["BASH_ENV"], j.steps.Dir+"/"+loginFile
 	}
-	list = list[:0]
-	for name, value := range env {
-		list = append(list, name+"="+value)
-	}
-	return list
-}
-
-// SetupVariables returns a batch job's variables for its setup. It omits the submitter's HOME and TMPDIR if they are not
-// writable here, because installers need them for caches.
-func SetupVariables(env map[string]string, as *runas.Account) map[string]string {
-	env = maps.Clone(env)
-	maps.DeleteFunc(env, func(name, dir string) bool {
-		return (name == "HOME" || name == "TMPDIR") && !mayUse(as, dir, unix.W_OK)
-	})
-	redirectCaches(env, as)
-	return env
-}
-
-// mayUse reports whether an account can enter a directory, and has the given access to it.
-func mayUse(as *runas.Account, dir string, access uint32) bool {
-	return filepath.IsAbs(dir) && as.Do(func() error { return as.Access(dir+"/", access|unix.X_OK) }) == nil
 }
 
 // slurmVariables returns the variables that Slurm gives a batch script.

@@ -25,6 +25,7 @@ type Config struct {
 	Workspace workspace.Dir
 	Plan      *workspace.Plan // the layers that are already in the copy
 	Alias     string          // another path of the copy, or ""
+	OwnPath   string          // the submitter's path, if the job sees the copy there
 	Placed    time.Time       // files changed after this time are the job's; see workspace.Wanted
 }
 
@@ -145,7 +146,7 @@ func (d *Copy) indexLayers() error {
 		maps.DeleteFunc(given, func(name string, _ *shipped.Entry) bool { return d.Staged.Contains(name) })
 	}
 	real, err := filepath.EvalSymlinks(d.Workspace.Scratch())
-	d.files = shipped.Copy{Names: []string{d.Workspace.Scratch(), real, cmp.Or(d.Alias, real)}, Given: given}
+	d.files = shipped.Copy{Names: []string{d.Workspace.Scratch(), real, cmp.Or(d.Alias, real), cmp.Or(d.OwnPath, real)}, Given: given}
 	return err
 }
 

@@ -62,8 +62,12 @@ func (j *Job) pack(t *task) {
 	})
 	propagate.Record(t.Env)
 	real, _ := filepath.EvalSymlinks(j.Workdir) // on error, "" matches no path below
-	for _, dir := range []string{j.Workdir, real} {
-		if below, err := filepath.Rel(dir, t.Dir); err == nil && filepath.IsLocal(below) {
+	pairs := [][2]string{{j.Workdir, t.Dir}, {real, t.Dir}}
+	if dir, err := filepath.EvalSymlinks(t.Dir); err == nil && j.Copy { // the script may have entered the copy by the submitter's path
+		pairs = append(pairs, [2]string{real, dir})
+	}
+	for _, pair := range pairs {
+		if below, err := filepath.Rel(pair[0], pair[1]); err == nil && filepath.IsLocal(below) {
 			t.Dir = below
 			break
 		}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
@@ -25,8 +24,8 @@ import (
 const listFile = "/changes" // in the workspace
 
 // SaveList lists a job's changes to its project, and reports whether it may have any. Call it before the workspace is
-// unmounted. After an error there is no list, so [LoadList] fails. For continued, see [changes.List].
-func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed time.Time, continued bool) (bool, error) {
+// unmounted. After an error there is no list, so [LoadList] fails. It fills in start.Entries.
+func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, start *changes.Start) (bool, error) {
 	dir, err := filepath.EvalSymlinks(d.Path())
 	if err != nil {
 		return true, err
@@ -37,11 +36,11 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, placed t
 		return true, err
 	}
 	var list changes.List
-	start := &changes.Start{Entries: given, Placed: placed, Continued: continued}
+	start.Entries = given
 	if err := as.Do(func() error { list = changes.Scan(dir, start); return nil }); err != nil {
 		return true, err
 	}
-	if len(list.Entries) == 0 && list.Problem == "" && !continued {
+	if len(list.Entries) == 0 && list.Problem == "" && !start.Continued {
 		return false, nil
 	}
 	if plan.MountWorkdir {

@@ -26,3 +26,6 @@ func (*DB) Close() {}
 
 // Within calls f.
 func (Namespace) Within(f func() error) error { return f() }
+
+// Do calls f.
+func (Namespace) Do(f func() error) error { return f() }

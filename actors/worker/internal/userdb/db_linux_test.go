@@ -92,6 +92,27 @@ func TestRunningJobsFollowTheHostsUsers(t *testing.T) {
 	})
 }
 
+func TestDerivedNamespaceIsPrivateAndFollowsUsers(t *testing.T) {
+	onOwnHost(t, func(db *DB) {
+		read := start(t, db, "a", 7)
+		derived, err := db.jobs["a"].in.fd.Derive(func(Namespace) error {
+			return errors.Join(unix.Mount("test", "/run", "tmpfs", 0, ""), os.WriteFile("/run/own", []byte("x"), 0o644))
+		})
+		must(t, err)
+		defer unix.Close(int(derived))
+		if _, err := os.Stat("/run/own"); err == nil || read("/run/own") != "" {
+			t.Error("the mount is not private")
+		}
+		const users = hostUsers + "ada:x:1000:1000::/home/ada:/bin/sh\n"
+		must(t, os.WriteFile("/etc/passwd+", []byte(users), 0o644), os.Rename("/etc/passwd+", Files[0]))
+		await.Until(t, "the job sees the new user and its own", func() bool {
+			var content []byte
+			must(t, derived.Do(func() (err error) { content, err = os.ReadFile(Files[0]); return err }))
+			return string(content) == users+"u7:x:7:7::/h:/bin/sh\n"
+		})
+	})
+}
+
 func TestLaterMountsReachJobs(t *testing.T) {
 	onOwnHost(t, func(db *DB) {
 		mount := func(dir string) {

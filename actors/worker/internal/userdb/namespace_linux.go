@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"sync/atomic"
 
@@ -49,6 +50,57 @@ func (n Namespace) Within(f func() error) error {
 		}
 	}()
 	return f()
+}
+
+// Do is like [Namespace.Within] for any goroutine.
+func (n Namespace) Do(f func() error) error {
+	if n == 0 {
+		return f()
+	}
+	return onSpareThread(func() error { return n.Within(f) })
+}
+
+// onSpareThread calls f on a thread that is never used again.
+func onSpareThread(f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		done <- f()
+	}()
+	return <-done
+}
+
+// Derive returns a copy of the namespace, which receives its mounts but passes none back. It calls fill inside the
+// copy. The caller must close the result.
+func (n Namespace) Derive(fill func(Namespace) error) (derived Namespace, err error) {
+	err = onSpareThread(func() error {
+		if err := probe(); err != nil {
+			return err
+		}
+		return cmp.Or(n, Namespace(hostNamespace.Load().Fd())).Within(func() (err error) {
+			if derived, err = separate(); err != nil {
+				return err
+			}
+			if err = fill(derived); err != nil {
+				unix.Close(int(derived))
+				derived = 0
+			}
+			return err
+		})
+	})
+	return derived, err
+}
+
+// separate moves the calling thread into a copy of its namespace, from which no mount propagates back.
+func separate() (Namespace, error) {
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		return 0, sysctlLimit("create a mount namespace", err)
+	}
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+		return 0, fmt.Errorf("separate the jobs' mounts from the host's: %w", err)
+	}
+	fd, err := unix.Open(threadNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	return Namespace(max(fd, 0)), err
 }
 
 // withinHost calls f in the host's namespace, and returns there even if f leaves it.
@@ -117,20 +169,19 @@ func hostState() string {
 // newView copies the host's namespace. It has the requirements of [Namespace.Within].
 func newView() (*view, error) {
 	n := &view{origin: hostState()}
-	return n, withinHost(func() error {
-		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-			return sysctlLimit("create a mount namespace", err)
-		}
-		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-			return fmt.Errorf("separate the jobs' mounts from the host's: %w", err)
+	return n, withinHost(func() (err error) {
+		if n.fd, err = separate(); err != nil {
+			return err
 		}
 		// The C library would accept nscd's answer that the account does not exist.
-		if err := unix.Mount("entropy", nscdDir, "tmpfs", unix.MS_RDONLY, ""); err != nil && err != unix.ENOENT {
-			return fmt.Errorf("hide nscd: %w", err)
+		if err = unix.Mount("entropy", nscdDir, "tmpfs", unix.MS_RDONLY, ""); err == nil || err == unix.ENOENT {
+			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, "") // so that derived namespaces get new copies of Files
 		}
-		fd, err := unix.Open(threadNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		n.fd = Namespace(fd)
-		return err
+		if err != nil {
+			unix.Close(int(n.fd))
+			return fmt.Errorf("prepare the jobs' mounts: %w", err)
+		}
+		return nil
 	})
 }
 

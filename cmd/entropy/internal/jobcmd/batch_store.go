@@ -113,7 +113,7 @@ func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 	}
 	for _, j := range jobs {
 		for i, t := 0, j.LastAttempt(); t != nil && i < len(t.Notes); i++ {
-			if !said[t.Notes[i]] {
+			if !said[t.Notes[i]] && !shipped.Routine(t.Notes[i]) {
 				a.Notef("job %s: %s", cli.JobRef(j), cli.Printable(t.Notes[i]))
 			}
 			said[t.Notes[i]] = true

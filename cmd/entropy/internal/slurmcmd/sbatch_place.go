@@ -88,6 +88,9 @@ func (b *batchJob) identify(chosen string) error {
 		b.dir = filepath.Join(here, b.dir)
 	}
 	b.dir = filepath.Clean(b.dir)
+	if _, inCopy := originalPath(b.outer, b.dir); inCopy { // only the outer job has its copy at the submitter's path
+		b.dir, _ = filepath.EvalSymlinks(b.dir) // originalPath has resolved it too
+	}
 	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = submit.WorkerPath(here), b.script.Options.Has("ship") || b.sub.Spec.Project != nil
 	spec.Dir, err = dirid.Of(b.dir)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
@@ -210,14 +213,26 @@ func (b *batchJob) dirNames() []string {
 	return []string{b.dir}
 }
 
-var homePath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"=<>:])((?:~|\$HOME|\$\{HOME\})/\w[\w.-]*)`)
+var homePath = lazyregexp.New(`(?m)^[^#\n]*?(?:^|[\s"=<>:])((?:~|\$HOME|\$\{HOME\})/\w[\w.-]*)([\w./-]*)`)
 
+// warnOfOwnPath warns if the job names paths that may not lead to its copy.
 func (b *batchJob) warnOfOwnPath() {
-	if m := homePath().FindSubmatch(b.text); m != nil {
-		b.a.Notef("warning: the script names %s, which is on the worker and not in the copy; files written there do not come back", m[1])
+	own := b.sub.Spec.Batch.Dir.Path
+	who := shipped.NamedBy(&b.sub.Spec, b.text, own)
+	for _, m := range homePath().FindAllStringSubmatch(string(b.text), -1) {
+		_, below, _ := strings.Cut(m[1]+m[2], "/")
+		if submit.PathBelow(own, filepath.Join(b.a.Env("HOME"), below)) == "" {
+			b.a.Notef("warning: the script names %s, which is on the worker and not in the copy; files written there do not come back", m[1])
+			break
+		}
+		who = "the script"
+	}
+	if who != "" {
+		b.a.Notef("%s names %s, which is the copy only on a worker that runs as root and has nothing there; relative paths and $SLURM_SUBMIT_DIR always work",
+			cli.Printable(who), cli.Printable(own))
 	}
 	for _, dir := range b.dirNames() {
-		if who := shipped.NamedBy(&b.sub.Spec, b.text, dir); who != "" {
+		if who := shipped.NamedBy(&b.sub.Spec, b.text, dir); who != "" && dir != own {
 			b.a.Notef("warning: %s names %s, which is not the copy; files written there do not come back. Use relative paths, or $SLURM_SUBMIT_DIR in the script",
 				cli.Printable(who), cli.Printable(dir))
 		}

@@ -1,4 +1,4 @@
-package batch
+package exported
 
 import (
 	"os"
@@ -13,7 +13,7 @@ import (
 var cacheVariables = map[string]string{"XDG_CACHE_HOME": ".cache", "APPTAINER_CACHEDIR": ".apptainer/cache",
 	"TRITON_CACHE_DIR": ".triton/cache", "CUDA_CACHE_PATH": ".nv/ComputeCache", "npm_config_cache": ".npm"}
 
-// redirectCaches moves the caches that a lasting account cannot write into its own home. A batch job may have the
+// redirectCaches moves the caches that a lasting account cannot write into its own home. A job may have the
 // submitter's HOME and cache directories, which belong to another account.
 func redirectCaches(env map[string]string, as *runas.Account) {
 	if !as.Allotted {

@@ -1,0 +1,5 @@
+package ownpath
+
+import "errors"
+
+func (*View) mount(*layout) error { return errors.ErrUnsupported }
