@@ -226,7 +226,8 @@ func (x *explainer) excluded(all []*node) {
 		return
 	}
 	if x.g.spec.Needs()[0].Require[jobs.LabelHere] != "" {
-		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
+		x.add(ExcludedByAll, "entropy workers",
+			"every matching worker (%s) does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
 	}
 	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()),

@@ -132,10 +132,11 @@ func (r *Recipe) find(files Project) *finder {
 		f.addNPM(dir)
 	case command:
 	}
-	if r.Here && (r.kind == requirements || r.kind == conda) && (slices.Contains(r.named, pyprojectFile) || slices.Contains(r.named, "setup.py")) {
+	own := len(r.extras) > 0 || r.Here && (slices.Contains(r.named, pyprojectFile) || slices.Contains(r.named, "setup.py"))
+	if own && (r.kind == requirements || r.kind == conda) {
 		named := len(f.packages)
 		f.addPyproject(".")
-		f.implied = len(f.packages) > named
+		f.implied = len(f.packages) > named || len(r.extras) > 0
 	}
 	return f
 }
@@ -151,17 +152,17 @@ func (r *Recipe) installSteps(f *finder, packages []ownPackage, copied []string)
 		if !slices.Contains(copied, ".") {
 			install += "-e "
 		}
-		return []string{r.Script, install + "."}
+		return []string{r.Script, install + "." + r.pipExtras()}
 	case r.kind == uvProject:
 		if whole {
 			dir += " --no-editable"
 		}
 		// The locked dependencies are useful even if the project's own packages cannot be installed.
-		return []string{r.Script, ": > ../locked", "{ " + uv + "sync --frozen " + uvOptions + dir + " || : > ../unbuilt; }"}
+		return []string{r.Script, ": > ../locked", "{ " + uv + "sync --frozen " + uvOptions + dir + r.uvExtras() + " || : > ../unbuilt; }"}
 	case r.kind == pipProject && whole:
-		return []string{r.Script, pipInstall + dir}
+		return []string{r.Script, pipInstall + dir + r.pipExtras()}
 	case r.kind == pipProject:
-		return []string{r.Script, pipInstall + "-e " + dir}
+		return []string{r.Script, pipInstall + "-e " + dir + r.pipExtras()}
 	}
 	return []string{r.Script}
 }

@@ -25,9 +25,10 @@ type Recipe struct {
 	Git  string // see [entropy.Tree.Git]
 	Here bool   // see [entropy.Setup.Files]
 
-	kind  kind
-	named []string // see [entropy.Setup.Files]
-	file  string   // the dependency file, unless kind is command
+	kind   kind
+	named  []string // see [entropy.Setup.Files]
+	file   string   // the dependency file, unless kind is command
+	extras []string // of the project's own package
 }
 
 const (
@@ -67,8 +68,8 @@ func For(setup *entropy.Setup, files Files) (Recipe, error) {
 }
 
 func choose(setup *entropy.Setup, files *reader) (r Recipe, err error) {
-	text := strings.TrimSpace(setup.Command)
-	r = Recipe{Script: setup.Command, Required: slices.Clone(setup.Files), named: setup.Files, file: path.Clean(text)}
+	text, extras := cutExtras(strings.TrimSpace(setup.Command))
+	r = Recipe{Script: setup.Command, Required: slices.Clone(setup.Files), named: setup.Files, file: path.Clean(text), extras: extras}
 	if r.kind, err = recognize(text, files); err != nil {
 		return r, err
 	}
@@ -89,7 +90,7 @@ func choose(setup *entropy.Setup, files *reader) (r Recipe, err error) {
 	case npm:
 		r.useNPM(dir)
 	case uvProject:
-		r.Script, r.Required = uvScript+shell.Words("./"+dir), append(r.Required, path.Join(dir, pyprojectFile))
+		r.Script, r.Required = uvScript+shell.Words("./"+dir)+r.uvExtras(), append(r.Required, path.Join(dir, pyprojectFile))
 		r.Optional = []string{path.Join(dir, ".python-version"), path.Join(dir, "uv.toml")}
 		root := workspaceOf(files, dir)
 		if root != dir {
@@ -107,6 +108,29 @@ func choose(setup *entropy.Setup, files *reader) (r Recipe, err error) {
 		}
 	}
 	return r, nil
+}
+
+var withExtras = lazyregexp.New(`^([\w./-]+\.(?:toml|lock|py|txt|ya?ml))\[(\w[\w.-]*(?:, ?\w[\w.-]*)*)\]$`)
+
+// cutExtras splits a setup such as pyproject.toml[test,docs].
+func cutExtras(text string) (rest string, extras []string) {
+	if m := withExtras().FindStringSubmatch(text); m != nil {
+		return m[1], strings.Fields(strings.ReplaceAll(m[2], ",", " "))
+	}
+	return text, nil
+}
+
+// uvExtras returns the options of uv sync that select the extras.
+func (r *Recipe) uvExtras() string {
+	return strings.Join(append([]string{""}, r.extras...), " --extra ")
+}
+
+// pipExtras returns the suffix of pip's argument that selects the extras, quoted for the shell.
+func (r *Recipe) pipExtras() string {
+	if len(r.extras) == 0 {
+		return ""
+	}
+	return "'[" + strings.Join(r.extras, ",") + "]'"
 }
 
 var word = lazyregexp.New(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)

@@ -4,9 +4,6 @@ package activeenv
 
 import (
 	"cmp"
-	"encoding/json"
-	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -127,20 +124,6 @@ func (c *Command) expand(name string) string {
 		return name
 	}
 	return filepath.Join(c.Dir, name)
-}
-
-// HasPackage reports whether the Python package in dir is installed in e; see PEP 610.
-func (e *Environment) HasPackage(dir string) bool {
-	files := os.DirFS(e.Path)
-	origins, _ := fs.Glob(files, "lib/python*/site-packages/*.dist-info/direct_url.json") // the pattern is valid
-	return slices.ContainsFunc(origins, func(name string) bool {
-		var origin struct{ URL string }
-		if text, err := fs.ReadFile(files, name); err != nil || json.Unmarshal(text, &origin) != nil {
-			return false
-		}
-		u, err := url.Parse(origin.URL)
-		return err == nil && u.Scheme == "file" && filepath.Clean(u.Path) == dir
-	})
 }
 
 func installed(dir string) bool {

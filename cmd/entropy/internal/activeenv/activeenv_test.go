@@ -18,7 +18,13 @@ func TestFind(t *testing.T) {
 		"my lab/job.sh":     "#!/bin/sh\n# source .venv/bin/activate\nsource \"${HOME}\"/venvs/a/bin/activate\r\n",
 		"my lab/install.sh": "python3 -m venv new\n. new/bin/activate\n",
 		"my lab/Makefile":   "all:\n\tcc x.c\nplot:\n\tpython plot.py\n",
-		"my lab/.venv/lib/python3.13/site-packages/x-1.dist-info/direct_url.json": `{"url": "file://` + home + `/my%20lab"}`,
+		"my lab/.venv/lib/python3.13/site-packages/x-1.dist-info/direct_url.json":   `{"url": "file://` + home + `/my%20lab"}`,
+		"my lab/.venv/lib/python3.13/site-packages/pytest_cov-7.dist-info/METADATA": "",
+		"my lab/.venv/lib/python3.13/site-packages/x-1.dist-info/METADATA": `Requires-Dist: Pytest-Cov>=4; extra == "test"
+Requires-Dist: tomli; python_version < "3.11" and extra == "test"
+Requires-Dist: sphinx; extra == 'docs'
+Requires-Dist: pytest-cov; extra == 'docs'
+Requires-Dist: x[docs,test]; extra == "all"`,
 	} {
 		name = filepath.Join(home, name)
 		if os.MkdirAll(filepath.Dir(name), 0o755) != nil || os.WriteFile(name, []byte(text), 0o644) != nil {
@@ -53,8 +59,8 @@ func TestFind(t *testing.T) {
 		}
 		if e := Find(Command{Dir: dir, Argv: strings.SplitN(c.command, " ", 3), Env: env}); e != nil {
 			got = fmt.Sprint(strings.TrimPrefix(e.Path, home+"/"), " ", e.Needed, " ", e.Recipes[0])
-			if e.HasPackage(dir) != (filepath.Base(e.Path) == ".venv") {
-				t.Errorf("%s: HasPackage is wrong", e.Path)
+			if extras, ok := e.Package(dir); ok != (filepath.Base(e.Path) == ".venv") || ok && fmt.Sprint(extras) != "[test]" {
+				t.Errorf("%s: Package returned %v, %v", e.Path, extras, ok)
 			}
 		}
 		if got != c.want {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -183,7 +182,7 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 			h.Inform("warning: the environment %s is not shipped; if the job needs it, add --setup FILE", cli.Printable(env.Path))
 		}
 	}
-	if spec.Setup != nil {
+	if spec.Setup != nil && filepath.Base(env.Path) != "node_modules" { // the recipe for npm places that itself
 		spec.Setup = new(*spec.Setup)
 		spec.Setup.Path = WorkerPath(env.Path)
 	}
@@ -192,6 +191,7 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 
 // recipeFor returns the setup that builds env from the project's files, or nil.
 func (h *hereJob) recipeFor(env *activeenv.Environment, project Files) (setup *entropy.Setup) {
+	extras, hasPackage := env.Package(h.Local)
 	for _, name := range env.Recipes {
 		if !project.has(name) {
 			continue
@@ -201,10 +201,13 @@ func (h *hereJob) recipeFor(env *activeenv.Environment, project Files) (setup *e
 		}
 		if setup == nil {
 			setup = &entropy.Setup{Command: name}
-		} else if (name == "pyproject.toml" || name == "setup.py") && path.Ext(setup.Command) != ".lock" && env.HasPackage(h.Local) {
+		} else if (name == "pyproject.toml" || name == "setup.py") && setup.Command != "uv.lock" && setup.Command != "pyproject.toml" && hasPackage {
 			setup.Files = []string{name} // install the project's own package too
 			break
 		}
+	}
+	if setup != nil && len(extras) > 0 {
+		setup.Command += "[" + strings.Join(extras, ",") + "]"
 	}
 	return setup
 }
@@ -219,7 +222,7 @@ func (h *hereJob) checkArguments() error {
 		name := PathBelow(h.Local, file)
 		switch info, err := os.Stat(file); {
 		case err != nil || !info.Mode().IsRegular() || i == 0 && !strings.Contains(word, "/"):
-		case h.spec.Setup != nil && PathBelow(h.spec.Setup.Path, file) != "":
+		case h.spec.Setup != nil && (PathBelow(h.spec.Setup.Path, file) != "" || strings.HasPrefix(name, "node_modules/")):
 		case name == "" && filepath.IsAbs(word), name != "" && h.project.has(name):
 		case name == "":
 			h.Inform("warning: %s is outside the directory, so it is not shipped", cli.Printable(word))
