@@ -196,6 +196,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		next.Spec.Batch = retriedBatch(u.members[0].Current)
 		last := &newest(u.members).Current.Spec // it has the changes of earlier retries
 		next.Spec.Project, next.Spec.Setup, next.Spec.Resources, next.Spec.RunTimeout = last.Project, last.Setup, last.Resources, last.RunTimeout
+		next.Spec.Here, next.Spec.Git = last.Here, ""
 	}
 	if r := old.Rest; r != nil { // the array was canceled before all its members were created
 		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
@@ -288,7 +289,7 @@ func newest(members []jobdir.Member) jobdir.Member {
 // retried returns the spec for a retry of old.
 func retried(old *entropy.Job) entropy.JobSpec {
 	spec := old.Spec
-	spec.RetryOf, spec.Batch = old.ID, retriedBatch(old)
+	spec.RetryOf, spec.Batch, spec.Git = old.ID, retriedBatch(old), "" // a shared directory may have another commit by now
 	labelRetry(&spec, old.OriginalArray())
 	spec.Labels = admission.WithLabel(spec.Labels, reruns.LabelFirstRun, reruns.FirstRun(old))
 	spec.Array = nil   // the retry is not a member of the old array

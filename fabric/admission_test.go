@@ -233,12 +233,12 @@ func TestDryRunsAddUp(t *testing.T) {
 
 // otherFields lists the JobSpec fields that need no entry in admissionGuards. Each key gives the reason why.
 var otherFields = map[string]string{
-	"the worker's allowlist and the job's account decide": "Handler Image Cwd Batch Artifacts",
+	"the worker's allowlist and the job's account decide": "Handler Image Cwd Batch Here Artifacts",
 	"the scheduler applies the tenant's limits":           "Queue Require Resources GPU GPUMemory AnyOf Nodes ConcurrencyKey",
 	"Admit removes those of retries":                      "Labels",
 	"it is charged when it is stored":                     "Checkpoint ArtifactsOn",
 	"the routes confine the job's token and its tunnel":   "Actor Console",
-	"it affects only the job and its tenant":              "Name Preemptible Retry RunTimeout AckTimeout QueueTimeout NotBefore NotAfter RestartStuck NotifyOn",
+	"it affects only the job and its tenant":              "Name Git Preemptible Retry RunTimeout AckTimeout QueueTimeout NotBefore NotAfter RestartStuck NotifyOn",
 }
 
 // otherRoutes lists the routes below /v1/ that change state but need no entry in admissionWays. Each key gives the

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/jobcopy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -53,6 +54,9 @@ func (n *Node) chooseDirectory(a *entropy.Assignment) error {
 		return nil
 	}
 	err := n.checkDirectory(&p.Dir, p.Parents, a)
+	if err == nil && a.Spec.Here != nil {
+		err = exported.CheckActive(&a.Spec, new(n.accounts.equivalentTo(a)))
+	}
 	switch {
 	case err == nil:
 		if a.Spec.Cwd, a.Spec.Project = p.Dir.Path, nil; p.SetupForCopy {

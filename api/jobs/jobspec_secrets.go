@@ -78,7 +78,7 @@ func (s *JobSpec) required() map[string]string {
 	if s.Batch != nil {
 		own[LabelBatch] = "yes"
 	}
-	if s.Here != nil {
+	if s.Here != nil || s.Setup.needsHereLabel() {
 		own[LabelHere] = "yes"
 	}
 	if s.NeedsTrees() {

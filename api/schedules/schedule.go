@@ -361,7 +361,7 @@ func (s *ScheduleSpec) validateAction(bad plain.Report) {
 // missingCommand returns the job's command if no worker could find it: it is a relative path, the job sets no working
 // directory, and the file is not an input. Otherwise it returns "".
 func missingCommand(s *jobs.JobSpec) string {
-	if len(s.Command) == 0 || s.Cwd != "" || s.Image != "" || path.IsAbs(s.Command[0]) || !strings.Contains(s.Command[0], "/") {
+	if len(s.Command) == 0 || s.Cwd != "" || s.Here != nil || s.Image != "" || path.IsAbs(s.Command[0]) || !strings.Contains(s.Command[0], "/") {
 		return ""
 	}
 	if s.Project != nil || s.CountInputs() > len(s.Inputs) { // the spec does not list their files

@@ -147,7 +147,7 @@ var lackingFeatures = map[string]string{
 	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
 	entropy.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
 	entropy.LabelBatch:   "no worker's release supports sbatch jobs; upgrade a worker, and let its running jobs finish",
-	jobs.LabelHere:       "no worker's release supports --here; upgrade a worker, and let its running jobs finish",
+	jobs.LabelHere:       "no worker's release supports --here, or a setup with npm, setup.py or extras; upgrade a worker, and let its running jobs finish",
 	entropy.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
 }
 

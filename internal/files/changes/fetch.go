@@ -59,6 +59,9 @@ func Fetch(ctx context.Context, service entropy.Service, j *entropy.Job, dir str
 	case f.inPlace:
 		o.Notef("job %s ran in %s itself, so there is nothing to fetch", shipped.Name(j), j.Spec.Here.Dir.Path)
 		return nil, nil
+	case f.stored == nil && j.Spec.Here != nil && j.Spec.ArtifactsOn != entropy.ArtifactsOnSuccess:
+		o.Notef("job %s has no stored changes", shipped.Name(j))
+		return nil, nil
 	case f.stored == nil:
 		o.Notef("job %s has no stored changes: it made none, discarded them, or ran under a release before 0.5.0", shipped.Name(j))
 		return nil, nil

@@ -127,7 +127,7 @@ func (r *Recipe) find(files Project) *finder {
 	case uvProject:
 		f.addWorkspace(workspaceOf(f.files, dir))
 	case pipProject:
-		f.addPyproject(dir)
+		f.addPyproject(dir, len(r.extras) > 0)
 	case npm:
 		f.addNPM(dir)
 	case command:
@@ -135,7 +135,7 @@ func (r *Recipe) find(files Project) *finder {
 	own := len(r.extras) > 0 || r.Here && (slices.Contains(r.named, pyprojectFile) || slices.Contains(r.named, "setup.py"))
 	if own && (r.kind == requirements || r.kind == conda) {
 		named := len(f.packages)
-		f.addPyproject(".")
+		f.addPyproject(".", true)
 		f.implied = len(f.packages) > named || len(r.extras) > 0
 	}
 	return f

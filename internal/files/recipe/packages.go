@@ -183,10 +183,10 @@ func (f *finder) addUV(base, name string) {
 }
 
 // addPyproject records dir as a package to install. It skips a directory whose pyproject.toml only lists dependencies,
-// as for a folder of standalone scripts.
-func (f *finder) addPyproject(dir string) {
+// as for a folder of standalone scripts, unless the setup has requested its package.
+func (f *finder) addPyproject(dir string, requested bool) {
 	p := f.files.pyproject(dir)
-	if p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || f.files.exists(path.Join(dir, "setup.py")) ||
+	if requested || p.Build != nil || len(p.Project.Scripts)+len(p.Project.Dynamic) > 0 || f.files.exists(path.Join(dir, "setup.py")) ||
 		len(f.below(path.Join(dir, "src"))) > 0 {
 		f.add(".", dir)
 	}

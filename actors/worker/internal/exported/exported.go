@@ -2,6 +2,7 @@
 package exported
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"strings"
@@ -62,6 +63,20 @@ func Deactivate(env map[string]string, spec *entropy.JobSpec) {
 		delete(env, "VIRTUAL_ENV")
 		delete(env, "CONDA_PREFIX")
 	}
+}
+
+// CheckActive returns an error if an account cannot use the submitter's active Python environment on this worker. The job
+// would otherwise get the next Python in its PATH. Many shells activate conda's base environment by themselves, so that
+// counts only if the command is Python.
+func CheckActive(spec *entropy.JobSpec, as *runas.Account) error {
+	dir, part := spec.Env["VIRTUAL_ENV"], "/bin/python"
+	if dir == "" && (spec.Env["CONDA_DEFAULT_ENV"] != "base" || len(spec.Command) > 0 && strings.HasPrefix(spec.Command[0], "python")) {
+		dir, part = spec.Env["CONDA_PREFIX"], "/conda-meta"
+	}
+	if dir == "" || spec.Image != "" || as.Do(func() error { return as.Access(dir+part, unix.X_OK) }) == nil {
+		return nil
+	}
+	return fmt.Errorf("your active environment %s does not work on the worker", dir)
 }
 
 // Edit applies a change to a list of NAME=VALUE entries. It overwrites the list.

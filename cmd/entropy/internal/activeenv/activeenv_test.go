@@ -22,9 +22,15 @@ func TestFind(t *testing.T) {
 		"my lab/.venv/lib/python3.13/site-packages/pytest_cov-7.dist-info/METADATA": "",
 		"my lab/.venv/lib/python3.13/site-packages/x-1.dist-info/METADATA": `Requires-Dist: Pytest-Cov>=4; extra == "test"
 Requires-Dist: tomli; python_version < "3.11" and extra == "test"
+Requires-Dist: jax
+Requires-Dist: jax[tpu]; extra == "tpu"
+Requires-Dist: torch; extra == "cpu"
+Requires-Dist: torch; extra == "cuda"
 Requires-Dist: sphinx; extra == 'docs'
 Requires-Dist: pytest-cov; extra == 'docs'
 Requires-Dist: x[docs,test]; extra == "all"`,
+		"my lab/.venv/lib/python3.13/site-packages/jax-1.dist-info/METADATA":   "",
+		"my lab/.venv/lib/python3.13/site-packages/torch-2.dist-info/METADATA": "",
 	} {
 		name = filepath.Join(home, name)
 		if os.MkdirAll(filepath.Dir(name), 0o755) != nil || os.WriteFile(name, []byte(text), 0o644) != nil {

@@ -3,7 +3,6 @@ package activeenv
 import (
 	"encoding/json"
 	"io/fs"
-	"maps"
 	"net/url"
 	"os"
 	"path"
@@ -17,13 +16,12 @@ import (
 const sitePackages = "lib/python*/site-packages/"
 
 var (
-	// optional matches a dependency of an extra in a package's metadata, unless it has further conditions.
-	optional   = lazyregexp.New(`(?m)^Requires-Dist: ([\w.-]+)[^;\n]*; *extra *== *["']([\w.-]+)["']\s*$`)
+	// dependency matches a dependency in a package's metadata, and its extra, unless it has further conditions.
+	dependency = lazyregexp.New(`(?m)^Requires-Dist: ([\w.-]+)[^;\n]*(?:; *extra *== *["']([\w.-]+)["'])?\s*$`)
 	separators = lazyregexp.New(`[-_.]+`)
 )
 
-// Package reports whether the Python package in dir is installed in e. Installers do not record extras, so it returns
-// those whose dependencies are all installed.
+// Package reports whether the Python package in dir is installed in e. It also returns the package's extras there.
 func (e *Environment) Package(dir string) (extras []string, installed bool) {
 	files, own, have := os.DirFS(e.Path), "", map[string]bool{}
 	packages, _ := fs.Glob(files, sitePackages+"*.dist-info") // the pattern is valid
@@ -38,13 +36,30 @@ func (e *Environment) Package(dir string) (extras []string, installed bool) {
 	}
 	delete(have, normalize(strings.Split(path.Base(own), "-")[0])) // an extra such as "all" only names other extras
 	metadata, _ := fs.ReadFile(files, own+"/METADATA")             // without it there are no extras
-	complete := map[string]bool{}
-	for _, m := range optional().FindAllStringSubmatch(string(metadata), -1) {
-		soFar, seen := complete[m[2]]
-		complete[m[2]] = (soFar || !seen) && have[normalize(m[1])]
+	return installedExtras(string(metadata), have), true
+}
+
+// installedExtras returns the extras whose additional packages are all installed, because installers do not record
+// extras. It skips those that differ from another only in versions or sources, such as PyTorch for CPU and for CUDA.
+func installedExtras(metadata string, have map[string]bool) (extras []string) {
+	needs := map[string][]string{}
+	for _, m := range dependency().FindAllStringSubmatch(metadata, -1) {
+		needs[m[2]] = append(needs[m[2]], normalize(m[1]))
 	}
-	maps.DeleteFunc(complete, func(_ string, ok bool) bool { return !ok })
-	return slices.Sorted(maps.Keys(complete)), true
+	byPackages := map[string][]string{}
+	for extra, names := range needs {
+		added := slices.DeleteFunc(slices.Sorted(slices.Values(names)), func(name string) bool { return slices.Contains(needs[""], name) })
+		if key := strings.Join(added, " "); key != "" && !slices.ContainsFunc(added, func(name string) bool { return !have[name] }) {
+			byPackages[key] = append(byPackages[key], extra)
+		}
+	}
+	for _, alike := range byPackages {
+		if len(alike) == 1 {
+			extras = append(extras, alike[0])
+		}
+	}
+	slices.Sort(extras)
+	return extras
 }
 
 func normalize(name string) string { return separators().ReplaceAllString(strings.ToLower(name), "-") }

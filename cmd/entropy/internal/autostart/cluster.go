@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -29,7 +31,7 @@ const flags = "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --no-gossip --no-d
 // It does nothing if another cluster is configured, even an unreachable one.
 func Cluster(ctx context.Context, a *cli.App) error {
 	data := a.DataDir()
-	// The marker holds the URL of the last automatic start, and is empty during one. Another URL in the data directory
+	// The marker holds the URL of the last automatic start. Another URL in the data directory
 	// shows that the user has since started the cluster with flags of their own.
 	marker := filepath.Join(data, connect.AutostartDir, "url")
 	if configured(a.Finder()) || used(data) && !exists(marker) || hasService(a.Finder()) {
@@ -41,19 +43,16 @@ func Cluster(ctx context.Context, a *cli.App) error {
 	}
 	defer lock.Close()
 	published := filepath.Join(data, connect.URLFile)
-	if last, url := read(marker), read(published); last != "" && last != url || url != "" && !refuses(ctx, url) {
+	if url := read(published); url != "" && (url != read(marker) || !refuses(ctx, url)) {
 		return nil
 	}
-	if err := lock.Truncate(0); err != nil {
-		return err
-	}
 	pid, err := start(data)
+	err = cmp.Or(err, os.WriteFile(marker, []byte(read(published)), 0o600)) // a failed start may have published a URL too
 	if err != nil {
 		return fmt.Errorf("start a private cluster: %w", err)
 	}
 	a.Notef("started a private cluster in the background, with its data in %s; stop it with: kill %d", cli.Printable(data), pid)
-	_, err = lock.WriteString(read(published))
-	return err
+	return nil
 }
 
 // configured reports whether flags, variables or a login name a cluster.
@@ -107,9 +106,22 @@ func refuses(ctx context.Context, url string) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
+// keepJobAccounts records root's usual defaults in a new worker's directory. Otherwise a later entropy up, which may
+// serve other users, would continue to run jobs as root.
+func keepJobAccounts(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	_, err := guards.Open(dir, guards.Guards{Limits: true, RunAs: worker.RunAsJob})
+	return err
+}
+
 // start runs entropy up in a session of its own, and waits until its worker has registered.
 func start(data string) (pid int, err error) {
 	self, err := os.Executable()
+	if err == nil && os.Geteuid() == 0 {
+		err = keepJobAccounts(filepath.Join(data, "worker"))
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -116,6 +116,9 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 	temp, attempt := a.Env("TMPDIR"), a.Env("ENTROPY_ASSIGNMENT_ID")
 	general := func(text string) string {
+		if built := a.Env("ENTROPY_ENV_DIR"); built != "" && (spec.Here != nil || a.Env("ENTROPY_PROJECT_DIR") != "") {
+			text = strings.ReplaceAll(text, built, "$ENTROPY_ENV_DIR") // with the project's packages, its path depends on the worker's cache
+		}
 		if temp != "" {
 			text = strings.ReplaceAll(text, temp, "$TMPDIR")
 		}

@@ -31,19 +31,12 @@ func (f *Flags) RetryChanges(ctx context.Context, a *cli.App, ids []entropy.JobI
 	if c.Setup, err = f.checkProject(); err != nil {
 		return nil, err
 	}
-	files, err := gatherProject(ctx, a, f.ProjectDir, f.links)
-	if err != nil || files == nil {
-		return c, err
+	if f.ProjectDir == "" {
+		return c, nil
 	}
-	for _, id := range ids {
-		old, err := service.Job(ctx, id)
-		if err == nil {
-			files.keepExecutable(&old.Spec)
-			err = files.checkHidden(a, &old.Spec, &old.Spec)
-		}
-		if err != nil {
-			return nil, err
-		}
+	files, err := f.retriedProject(ctx, a, service, ids)
+	if err != nil {
+		return nil, err
 	}
 	var spec entropy.JobSpec
 	if err := files.Describe(&spec); err != nil {
@@ -51,6 +44,27 @@ func (f *Flags) RetryChanges(ctx context.Context, a *cli.App, ids []entropy.JobI
 	}
 	c.Project = spec.Project
 	return c, files.Upload(ctx, a, service, a.NewPatience(cli.SendPatience))
+}
+
+// retriedProject returns the new project of the jobs to retry.
+func (f *Flags) retriedProject(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID) (Files, error) {
+	specs, here := make([]*entropy.JobSpec, len(ids)), len(ids) > 0
+	for i, id := range ids {
+		old, err := service.Job(ctx, id)
+		if err == nil && old.Spec.Here != nil {
+			err = checkRetriedHere(old, f.ProjectDir)
+		}
+		if err != nil {
+			return nil, err
+		}
+		specs[i], here = &old.Spec, here && old.Spec.Here != nil
+	}
+	files, err := gatherProject(ctx, a, f.ProjectDir, f.links, here)
+	for i := 0; i < len(specs) && err == nil; i++ {
+		files.keepExecutable(specs[i])
+		err = files.checkHidden(a, specs[i], specs[i])
+	}
+	return files, err
 }
 
 // keepSetup handles a retry of one job with --setup-file but no --setup. It reuses the job's setup command and adds the

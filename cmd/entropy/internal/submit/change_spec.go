@@ -42,6 +42,9 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	if f.Spec.Retry.LostTimeout != 0 && !given.Changed("no-retry") { // --lost-timeout requires --no-retry
 		f.Spec.Retry.NoRetry = old.Spec.Retry.NoRetry
 	}
+	if old.Spec.Here != nil && !given.Changed("here") { // these flags decide where the job runs
+		f.Here = f.ProjectDir != "" || old.Spec.Project == nil && (f.setup != "" || len(f.inputFrom) > 0)
+	}
 	sub, err := f.submission(ctx, a, argv)
 	if err != nil {
 		return sub, nil, err

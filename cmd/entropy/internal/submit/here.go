@@ -3,18 +3,15 @@ package submit
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
-	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -61,6 +58,10 @@ func (h *hereJob) identify(context.Context) (err error) {
 	h.Dir.Path = WorkerPath(h.Local)
 	switch attempt := h.App.Env("ENTROPY_ASSIGNMENT_ID"); {
 	case h.Copy:
+	case h.spec.Setup != nil:
+		h.Copy, h.Why = true, "--setup builds from a copy"
+	case h.spec.TakesResults() || slices.ContainsFunc(h.flags.input, func(p string) bool { return p != h.flags.script }):
+		h.Copy, h.Why = true, "its inputs must not overwrite your files"
 	case h.Dir.Inode == 0:
 		h.Copy, h.Why = true, "workers cannot identify this directory"
 	case attempt != "" && (strings.Contains(h.Local, attempt) || PathBelow(AttemptDir(h.App), h.Local) != ""):
@@ -133,11 +134,10 @@ func (h *hereJob) ship(ctx context.Context, why string, workers int) error {
 		return cli.Usagef("job %s runs in the directory, so a copy (%s) would lack its files; submit this job when that one has ended",
 			cli.JobRef(h.InPlace), cmp.Or(why, h.ShipFlag))
 	}
-	o, err := projectOptions(h.App, h.Local, append([]string{"keep"}, h.flags.links...))
+	o, err := projectOptions(h.App, h.Local, h.flags.links, true)
 	if err != nil {
 		return err
 	}
-	o.ShipKnown = true
 	project, err := h.Snapshot(ctx, o, why)
 	if err == nil {
 		err = h.replaceEnvironment(project)
@@ -163,55 +163,6 @@ func (h *hereJob) decline(ctx context.Context) error {
 	return changes.Decline(ctx, service, h.spec, h.Local)
 }
 
-// replaceEnvironment gives a copy a setup in place of the environment that the command would use on this host.
-func (h *hereJob) replaceEnvironment(project Files) error {
-	spec := h.spec
-	env := activeenv.Find(activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env})
-	if env == nil || spec.Image != "" || project.has(cmp.Or(PathBelow(h.Local, env.Path), "/")) {
-		return nil
-	}
-	if spec.Setup == nil && !h.flags.given.Changed("setup") {
-		switch spec.Setup = h.recipeFor(env, project); {
-		case spec.Setup != nil:
-			h.SetupForCopy = true
-			h.Inform("workers build %s from %s; --setup chooses another recipe", cli.Printable(env.Path), spec.Setup.Command)
-		case env.Needed:
-			return fmt.Errorf("the job needs the environment %s, which cannot be shipped, and %w; "+
-				"add --setup FILE with a requirements or conda file, or --setup= to use the workers' software", env.Path, errNoRecipe)
-		default:
-			h.Inform("warning: the environment %s is not shipped; if the job needs it, add --setup FILE", cli.Printable(env.Path))
-		}
-	}
-	if spec.Setup != nil && filepath.Base(env.Path) != "node_modules" { // the recipe for npm places that itself
-		spec.Setup = new(*spec.Setup)
-		spec.Setup.Path = WorkerPath(env.Path)
-	}
-	return nil
-}
-
-// recipeFor returns the setup that builds env from the project's files, or nil.
-func (h *hereJob) recipeFor(env *activeenv.Environment, project Files) (setup *entropy.Setup) {
-	extras, hasPackage := env.Package(h.Local)
-	for _, name := range env.Recipes {
-		if !project.has(name) {
-			continue
-		}
-		if _, err := recipe.For(&entropy.Setup{Command: name}, setupFiles{project, h.Local, true}); err != nil && name == "pyproject.toml" {
-			continue // it may only configure tools
-		}
-		if setup == nil {
-			setup = &entropy.Setup{Command: name}
-		} else if (name == "pyproject.toml" || name == "setup.py") && setup.Command != "uv.lock" && setup.Command != "pyproject.toml" && hasPackage {
-			setup.Files = []string{name} // install the project's own package too
-			break
-		}
-	}
-	if setup != nil && len(extras) > 0 {
-		setup.Command += "[" + strings.Join(extras, ",") + "]"
-	}
-	return setup
-}
-
 // checkArguments reports the local files that the command names, but that the copy lacks.
 func (h *hereJob) checkArguments() error {
 	for i, word := range h.spec.Command {
@@ -233,19 +184,4 @@ func (h *hereJob) checkArguments() error {
 		}
 	}
 	return nil
-}
-
-// placeAgain applies --here to the copy of an earlier job, which keeps its variables and inputs.
-func (f *Flags) placeAgain(ctx context.Context, a *cli.App, spec, old *entropy.JobSpec) (Files, error) {
-	if old.Here != nil && old.Here.SetupForCopy && !f.given.Changed("setup") {
-		spec.Setup = nil
-	}
-	project, err := f.placeHere(ctx, a, spec)
-	if err != nil {
-		return nil, err
-	}
-	var described entropy.JobSpec
-	err = project.Describe(&described)
-	spec.Project = described.Project
-	return project, err
 }

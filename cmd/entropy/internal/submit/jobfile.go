@@ -96,7 +96,7 @@ func (p fileProjects) gather(ctx context.Context, a *cli.App, dir string, j *job
 	}
 	key := strings.Join(append([]string{j.Project}, j.Links...), "\x00")
 	if p[key] == nil {
-		p[key], err = gatherProject(ctx, a, resolvePath(dir, j.Project), j.Links)
+		p[key], err = gatherProject(ctx, a, resolvePath(dir, j.Project), j.Links, false)
 	}
 	return append(files, p[key]...), err
 }

@@ -46,11 +46,11 @@ const (
 )
 
 // gatherProject lists and hashes a project, and prints a summary. It returns nil if dir is empty.
-func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) (Files, error) {
+func gatherProject(ctx context.Context, a *cli.App, dir string, links []string, here bool) (Files, error) {
 	if dir == "" {
 		return nil, nil
 	}
-	o, err := projectOptions(a, dir, links)
+	o, err := projectOptions(a, dir, links, here)
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +66,12 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 }
 
 // projectOptions adds the values of --links, and the files that were fetched into dir, to [ProjectOptions].
-func projectOptions(a *cli.App, dir string, links []string) (snapshot.Options, error) {
+func projectOptions(a *cli.App, dir string, links []string, here bool) (snapshot.Options, error) {
 	o := ProjectOptions(a, make(map[string]string))
 	o.Fetched, o.Omit = changes.Fetched(dir)
+	if here {
+		o.ShipKnown, o.Links[""] = true, snapshot.Keep
+	}
 	for _, choice := range links {
 		name := ""
 		if at := strings.LastIndexByte(choice, '='); at >= 0 {
@@ -141,7 +144,7 @@ func (f *Flags) gatherAll(ctx context.Context, a *cli.App) (Files, error) {
 	if err != nil || f.Here {
 		return files, err
 	}
-	project, err := gatherProject(ctx, a, f.ProjectDir, f.links)
+	project, err := gatherProject(ctx, a, f.ProjectDir, f.links, false)
 	return append(files, project...), err
 }
 

@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"cmp"
 	"context"
 	"os/exec"
 	"path"
@@ -54,6 +55,9 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	old := spec.Job
 	if !t.flags.given.Changed("cwd") {
 		t.flags.Spec.Cwd = old.Cwd // Cwd determines whether the command is a local file
+	}
+	if old.Here != nil && old.Project == nil && !t.flags.given.Changed("here") {
+		t.flags.Spec.Cwd = cmp.Or(t.flags.Spec.Cwd, old.Here.Dir.Path) // likewise; only flags that were given change the job
 	}
 	t.changeArray(spec)
 	f, argv, err := t.flags.scheduled(argv)

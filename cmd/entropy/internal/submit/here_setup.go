@@ -1,0 +1,62 @@
+package submit
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/activeenv"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
+)
+
+// replaceEnvironment gives a copy a setup in place of the environment that the command would use on this host.
+func (h *hereJob) replaceEnvironment(project Files) error {
+	spec := h.spec
+	env := activeenv.Find(activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env})
+	if env == nil || spec.Image != "" || project.has(cmp.Or(PathBelow(h.Local, env.Path), "/")) {
+		return nil
+	}
+	if spec.Setup == nil && !h.flags.given.Changed("setup") {
+		switch spec.Setup = h.recipeFor(env, project); {
+		case spec.Setup != nil:
+			h.SetupForCopy = true
+			h.Inform("workers build %s from %s; --setup chooses another recipe", cli.Printable(env.Path), spec.Setup.Command)
+		case env.Needed:
+			return fmt.Errorf("the job needs the environment %s, which cannot be shipped, and %w; "+
+				"add --setup FILE with a requirements or conda file, or --setup= to use the workers' software", env.Path, errNoRecipe)
+		default:
+			h.Inform("warning: the environment %s is not shipped; if the job needs it, add --setup FILE", cli.Printable(env.Path))
+		}
+	}
+	if spec.Setup != nil && filepath.Base(env.Path) != "node_modules" { // the recipe for npm places that itself
+		spec.Setup = new(*spec.Setup)
+		spec.Setup.Path = WorkerPath(env.Path)
+	}
+	return nil
+}
+
+// recipeFor returns the setup that builds env from the project's files, or nil.
+func (h *hereJob) recipeFor(env *activeenv.Environment, project Files) (setup *entropy.Setup) {
+	extras, hasPackage := env.Package(h.Local)
+	for _, name := range env.Recipes {
+		if !project.has(name) {
+			continue
+		}
+		if _, err := recipe.For(&entropy.Setup{Command: name}, setupFiles{project, h.Local, true}); err != nil && name == "pyproject.toml" {
+			continue // it may only configure tools
+		}
+		if setup == nil {
+			setup = &entropy.Setup{Command: name}
+		} else if (name == "pyproject.toml" || name == "setup.py") && setup.Command != "uv.lock" && setup.Command != "pyproject.toml" && hasPackage {
+			setup.Files = []string{name} // install the project's own package too
+			break
+		}
+	}
+	if setup != nil && len(extras) > 0 {
+		setup.Command += "[" + strings.Join(extras, ",") + "]"
+	}
+	return setup
+}
