@@ -43,7 +43,8 @@ func (c Complete) decide(j *Job, now time.Time) (Decision, error) {
 	if c.Delivery != nil {
 		return c.deliver(j, t, now), nil
 	}
-	if j.Spec.ArtifactsOn == ArtifactsOnSuccess && (c.Outcome != OutcomeSucceeded || j.CancelRequested) {
+	// The worker discards the changes of a job with Here. Its delivery still shows that the job ran in a copy.
+	if j.Spec.ArtifactsOn == ArtifactsOnSuccess && j.Spec.Here == nil && (c.Outcome != OutcomeSucceeded || j.CancelRequested) {
 		c.FilesFollow = false
 	}
 	if len(t.Members) > 0 {

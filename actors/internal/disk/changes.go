@@ -35,8 +35,17 @@ func (m *measurement) deliveries(j *entropy.Job) {
 		if d.Pending {
 			m.live[d.AssignmentID] = true
 		}
-		if d.Changes != nil && m.s.cfg.Now().Before(d.ExpiresAt) && m.s.storedSize(d.Changes.SHA256, 1) > 0 {
+		switch {
+		case d.Changes == nil || !m.s.cfg.Now().Before(d.ExpiresAt) || m.s.storedSize(d.Changes.SHA256, 1) == 0:
+		case j.Spec.Here == nil:
 			m.changes += d.Changes.Size
+		default: // the tree also keeps what the job inherited, even after the earlier jobs' files are deleted
+			for _, hash := range m.s.cfg.InputHashes(&entropy.JobSpec{Project: d.Changes}) {
+				if !m.passedOn[hash] {
+					m.passedOn[hash] = true
+					m.changes += m.s.storedSize(hash, 0)
+				}
+			}
 		}
 	}
 }

@@ -92,6 +92,8 @@ type measurement struct {
 	*usage
 	jobs map[entropy.JobID]*jobUsage // by job ID; the members of an array share one entry
 	live map[entropy.AssignmentID]bool
+
+	passedOn map[string]bool // the counted blobs of --here jobs' changes
 }
 
 // measure computes a tenant's disk usage. The staged map holds the artifacts that running attempts have uploaded;
@@ -99,7 +101,7 @@ type measurement struct {
 func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy.AssignmentID]map[string]int64) (*usage, error) {
 	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]jobCheckpoints{}, links: map[link]int{},
 		specs: map[entropy.JobID]int64{}, unused: map[string]bool{}},
-		map[entropy.JobID]*jobUsage{}, map[entropy.AssignmentID]bool{}}
+		map[entropy.JobID]*jobUsage{}, map[entropy.AssignmentID]bool{}, map[string]bool{}}
 	m.Tenant = tenant
 	for j, err := range pages.Jobs(ctx, s.cfg.Jobs.Journal.Jobs, entropy.JobFilter{Tenant: tenant}) {
 		if err == nil && j.FilesDeletedAt == nil && (j.Attempt > 1 || j.Attempt == 1 && j.State != entropy.Succeeded) {

@@ -166,6 +166,9 @@ func (d *directory) addRetried(ctx context.Context, j *entropy.Job) error {
 	if saved := d.lastSaved(old); saved == nil {
 		return d.addRetried(ctx, old)
 	}
+	if p := old.Spec.Project; p != nil && old.Spec.Here != nil { // a retry can have a new project
+		d.earlier = append(d.earlier, p.SHA256)
+	}
 	return d.merge.Add(ctx, old)
 }
 

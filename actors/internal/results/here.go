@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -49,12 +50,60 @@ func (d *directory) startTree(ctx context.Context) ([]byte, error) {
 		})
 	}
 	if err == nil {
+		dateBefore(d.start.Entries, d.firstEdit(m))
 		m, err = d.start.Apply(m)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return append(m.Encode(), m.EncodeTimes()...), nil
+}
+
+// firstEdit returns the time of the oldest edit in the project that a predecessor did not see, or math.MaxInt64.
+func (d *directory) firstEdit(project *tree.Manifest) int64 {
+	own := map[string]*tree.Entry{}
+	for i := range project.Entries {
+		own[project.Entries[i].Path] = &project.Entries[i]
+	}
+	for i := range d.start.Entries {
+		delete(own, d.start.Entries[i].Path)
+	}
+	first := int64(math.MaxInt64)
+	for _, sum := range d.earlier {
+		if sum == d.job.Spec.Project.SHA256 {
+			continue
+		}
+		earlier, err := tree.Stored(d.store, sum)
+		if err != nil {
+			d.notef("an earlier job's project cannot be read, so its results may look newer than your edits")
+			continue
+		}
+		for _, old := range earlier.Entries {
+			if e := own[old.Path]; e != nil && e.SHA256 != old.SHA256 && e.Modified != 0 {
+				first = min(first, e.Modified)
+			}
+		}
+	}
+	return first
+}
+
+// dateBefore moves modification times to before an edit, in their order, so that make rebuilds what depends on the edit.
+// The job passes these times on to its own dependents.
+func dateBefore(entries []shipped.Entry, edit int64) {
+	moved := map[int64]int64{}
+	for i := range entries {
+		moved[entries[i].Modified] = entries[i].Modified
+	}
+	for _, t := range slices.Backward(slices.Sorted(maps.Keys(moved))) {
+		if t < edit {
+			break
+		}
+		edit -= int64(time.Microsecond)
+		moved[t] = edit
+	}
+	for i := range entries {
+		entries[i].Modified = moved[entries[i].Modified]
+	}
 }
 
 func (d *directory) readBlob(sum string, use func(io.Reader) error) error {
@@ -131,6 +180,10 @@ func (d *directory) expired(j *entropy.Job) bool {
 func checkComplete(up *entropy.Job) error {
 	if t := up.LastAttempt(); t != nil && up.State == entropy.Succeeded {
 		for _, files := range t.Deliveries {
+			if files.Pending { // checkArrived has given up
+				return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, which worker %s has not sent; "+
+					"start that worker and retry this job, or submit both jobs again", shipped.Name(up), shipped.WorkerOf(t, files.AssignmentID))
+			}
 			if files.Problem != "" {
 				return entropy.Errorf(entropy.CodeInvalid, "it needs the files of job %s, but %s", shipped.Name(up), files.Problem)
 			}

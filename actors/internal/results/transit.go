@@ -16,6 +16,8 @@ const (
 	transitPolls = 8
 	// senderGrace is how long after an unsuccessful attempt its files are awaited from a worker that is not sending.
 	senderGrace = 10 * time.Minute
+	// successGrace is the same for a successful attempt, whose dependents then fail.
+	successGrace = 24 * time.Hour
 )
 
 // awaitDirectory is like directoryResults, but waits briefly for files in transit.
@@ -41,9 +43,14 @@ func (d *directory) checkArrived(j *entropy.Job) error {
 			if files.Problem != "" {
 				d.notef("job %s: %s", shipped.Name(j), files.Problem)
 			}
-			if sender := shipped.WorkerOf(&t, files.AssignmentID); j.AwaitsFiles(files.AssignmentID) && d.worthWaiting(&t, sender) {
+			if !j.AwaitsFiles(files.AssignmentID) {
+				continue
+			}
+			sender := shipped.WorkerOf(&t, files.AssignmentID)
+			if d.worthWaiting(&t, sender) {
 				return entropy.Errorf(entropy.CodeConflict, "%s: those of job %s, from worker %s", slurm.TransitWait, shipped.Name(j), sender)
 			}
+			d.notef("files of job %s have not arrived from worker %s", shipped.Name(j), sender)
 		}
 	}
 	return nil
@@ -51,7 +58,11 @@ func (d *directory) checkArrived(j *entropy.Job) error {
 
 // worthWaiting reports whether an attempt's pending files are still awaited. If not, they count as lost with their host.
 func (s *Service) worthWaiting(t *entropy.Attempt, sender entropy.WorkerID) bool {
-	if t.End == entropy.EndSucceeded || t.EndedAt == nil || s.cluster.Now().Sub(*t.EndedAt) < senderGrace {
+	grace := senderGrace
+	if t.End == entropy.EndSucceeded {
+		grace = successGrace
+	}
+	if t.EndedAt == nil || s.cluster.Now().Sub(*t.EndedAt) < grace {
 		return true
 	}
 	w, ok := s.cluster.Worker(sender)

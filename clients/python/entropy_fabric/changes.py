@@ -361,6 +361,15 @@ class _Fetch:
             self.fetched[path] = _Fetched(e.version, e.ended, "job-" + e.writer, job.id, e.failed)
             self.added.append(f"{e.version} {e.ended} job-{e.writer} {job.id} {json.dumps(e.failed)} {path}\n")
 
+    def make_executable(self, e: _Entry, path: str) -> None:
+        """Applies the executable bit to a file that has the entry's content, but only once, because the user may undo it."""
+        if path == e.path and e.mode & 0o100 and os.name != "nt" and self.fetched.get(path, _Fetched()).ended < e.ended:
+            mode = (self.root / path).stat().st_mode & 0o777
+            if not mode & 0o100:
+                with contextlib.suppress(OSError):  # some file systems have no modes
+                    (self.root / path).chmod(mode | (mode & 0o444) >> 2)
+                    self.written.append(path)
+
     def write(self, job: Job, e: _Entry, content: IO[bytes]) -> None:
         parent = posixpath.dirname(e.path)
         temporary = self.root / (parent if self.version(parent) == _DIRECTORY else "") / f".part-{uuid.uuid4().hex}"
@@ -422,6 +431,7 @@ class _Fetch:
             elif e.version != _DIRECTORY:
                 path, local = self.choose(job, e)
                 if local == e.version:
+                    self.make_executable(e, path)
                     self.note(job, e, path)
                 else:
                     needed.setdefault((job.id, e.blob), (job, []))[1].append(e)

@@ -59,17 +59,18 @@ class TestProjects(unittest.TestCase):
         self.assertEqual(sweep.fetch(self.project), [self.project / "score-x", self.project / "score-y"])
 
     def test_fetch_brings_a_chain_into_its_own_directory(self) -> None:
-        self.write({"raw": "raw", "notes": "mine", "code": "1"})
+        self.write({"raw": "raw", "notes": "mine", "code": "1", "tool": ""})
 
         def here(script: str, *flags: str) -> Job:
             command = [os.path.abspath(PROGRAM), "submit", "--here", "--no-retry", *flags, "--", "sh", "-c", script]
             done = subprocess.run(command, env=lab.environment, cwd=self.project, check=True, capture_output=True, text=True)
             return client.job(done.stdout.strip()).wait(PATIENCE)
 
-        train = here("cp data model", "--after", here("mv raw data", "--project", ".").id)
+        train = here("cp data model", "--after", here("mv raw data; chmod +x tool", "--project", ".").id)
         self.write({"code": "2"})
         with self.assertLogs("entropy_fabric", "WARNING") as logs:
-            self.assertEqual(sorted(train.fetch()), [self.project / "data", self.project / "model"])
+            self.assertEqual(sorted(train.fetch()), [self.project / "data", self.project / "model", self.project / "tool"])
+            self.assertTrue(os.access(self.project / "tool", os.X_OK))
             self.assertLess((self.project / "model").stat().st_mtime_ns, (self.project / "code").stat().st_mtime_ns)
             better = here("printf better >model", "--project", ".")
             better.fetch()

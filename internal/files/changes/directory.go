@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -144,14 +145,28 @@ func (d *Directory) chooseAside(ctx context.Context, owner, name, version string
 	return "", "", cmp.Or(ctx.Err(), fmt.Errorf("cannot find a place for %q; fetch the job into an empty directory", name))
 }
 
-// has reports whether a change is already in its place.
+// has reports whether a change is already in its place. If so, it applies a new executable bit.
 func (d *Directory) has(ctx context.Context, c *change) bool {
 	folder, local, err := d.choose(ctx, c)
 	if err != nil || local != versionOf(&c.Entry) {
 		return false
 	}
+	if f := d.record.latest[c.Path]; folder == "" && c.Kind == tree.File && c.Source.Mode&0o100 != 0 && f.ended < c.At.UnixMilli() {
+		d.makeExecutable(c.Path) // only once, because the user may undo it
+	}
 	d.note(c, folder)
 	return true
+}
+
+// makeExecutable lets those who may read a file execute it, if the file system supports that.
+func (d *Directory) makeExecutable(name string) {
+	info, err := d.root.Lstat(name)
+	if err != nil || info.Mode()&0o100 != 0 || runtime.GOOS == "windows" {
+		return
+	}
+	if mode := info.Mode().Perm(); d.root.Chmod(name, mode|(mode&0o444)>>2) == nil {
+		d.written = append(d.written, name)
+	}
 }
 
 func (d *Directory) note(c *change, folder string) {
