@@ -143,7 +143,8 @@ def _ran_in_place(job: Job) -> bool:
     spec, attempts = job.info["spec"], job.info.get("attempts") or ()
     if not _here(job) or spec["here"].get("copy"):
         return False
-    return not spec.get("project") or (any(a.get("usage") for a in attempts) and not any(a.get("deliveries") for a in attempts))
+    ran = any(a.get("usage") and "its setup did not finish" not in a.get("message", "") for a in attempts)
+    return not spec.get("project") or (ran and not any(a.get("deliveries") for a in attempts))
 
 
 def _warn(text: str, names: Sequence[str]) -> None:

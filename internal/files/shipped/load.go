@@ -82,7 +82,8 @@ func RanInPlace(j *entropy.Job) bool {
 		return p != nil && !p.Copy && cmp.Or(saved, last) != nil
 	}
 	unstored := func(d entropy.FileDelivery) bool { return d.Pending || d.Problem != "" }
-	return saved == nil && last != nil && last.Usage != nil && !slices.ContainsFunc(last.Deliveries, unstored)
+	return saved == nil && last != nil && last.Usage != nil && !slices.ContainsFunc(last.Deliveries, unstored) &&
+		!strings.Contains(last.Message, "its setup did not finish") // then the usage is the setup's, and the command never ran
 }
 
 // SameDirectory reports whether two jobs from sbatch or --here were submitted from one directory.
