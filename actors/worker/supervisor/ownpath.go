@@ -3,10 +3,10 @@ package supervisor
 import (
 	"errors"
 	"path/filepath"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/batch"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/ownpath"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -21,31 +21,58 @@ func (r *run) openView(c *entropy.Completion, log *workspace.Log) (err error) {
 	job := r.jobEnvironment()
 	conf := ownpath.Config{
 		Local: exported.Local{As: &it.As, InCopy: !it.inPlace(), Home: job.Account.Home, Temp: r.temp, Path: workerPath()},
-		Spec:  spec, Worker: it.Worker, Workspace: r.dir, Project: r.plan.Project, Placed: r.placed, Alias: r.shared, Aside: "entropy-outside",
+		Spec:  spec, Worker: it.Worker, Workspace: r.dir, Project: r.plan.Project, Placed: r.placed, Alias: r.shared,
 		Allowed: it.OwnPath, NoNewPrivs: it.Limits.Tame || r.e.noNewPrivs, Reserved: append(r.e.ownDirs(), filepath.Dir(r.setupTemp), r.shared),
 		Print: func(line string) { r.notef(log, "%s", line) },
 	}
 	if r.plan.Setup != nil {
 		conf.Built = r.plan.Setup.Environment.Dir()
 	}
-	if it.As.Allotted {
-		conf.LastingHome = it.As.Home
-	} else if !it.As.Own && conf.Home != r.temp {
-		conf.LastingHome = conf.Home
-	}
-	if spec.Batch != nil {
-		conf.Aside = batch.Source(&it.Assignment).Aside + "/outside"
-	}
 	if it.Assignment.LaunchesFirst() || spec.Actor { // the job runs the worker's program
 		self, _ := r.e.ownFile(&it.As) // starting the job reports an error
 		conf.Reserved = append(conf.Reserved, self)
+	}
+	if spec.Image != "" && it.Runtime != nil {
+		conf.Reserved = containerPaths(it.Runtime.Args)
 	}
 	if conf.InCopy {
 		if conf.Base, err = r.e.nameAccount(it, job, r.setupGroup); err != nil {
 			return err
 		}
 	}
-	switch r.view, err = ownpath.Open(conf, c); {
+	r.view, err = ownpath.Open(conf, c)
+	return viewError(err)
+}
+
+// prepareSetup adapts the exported variables of the run of a setup, and checks the paths that the setup names.
+func prepareSetup(r *run, inCopy bool, c *entropy.Completion) error {
+	it, spec := &r.item, &r.item.Assignment.Spec
+	spec.Env = exported.ForSetup(spec.Env, &it.As, workerPath())
+	if !inCopy || spec.Cwd != r.plan.Setup.Environment.Source() { // activation must see the job's search paths
+		return nil
+	}
+	return viewError(ownpath.PrepareSetup(ownpath.Config{Local: exported.Local{As: &it.As, Home: r.home()},
+		Spec: spec, Worker: it.Worker, Workspace: r.dir, Project: r.plan.Project}, spec.Cwd, c))
+}
+
+// containerPaths returns the paths in a container that may be mounts, given the operator's arguments for the runtime.
+// Below such a path, the runtime would create a mount point on the host.
+func containerPaths(args []string) []string {
+	paths := []string{filepath.Clean(boxRoot)}
+	for _, arg := range args {
+		for field := range strings.FieldsFuncSeq(arg, func(c rune) bool { return strings.ContainsRune(`:,="`, c) }) {
+			if field == "--volumes-from" {
+				return []string{"/"}
+			} else if filepath.IsAbs(field) {
+				paths = append(paths, filepath.Clean(field))
+			}
+		}
+	}
+	return paths
+}
+
+func viewError(err error) error {
+	switch {
 	case errors.Is(err, ownpath.ErrStale):
 		return errSetupFailed
 	case err != nil:

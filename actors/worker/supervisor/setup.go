@@ -164,6 +164,9 @@ func (r *run) build(c *entropy.Completion, log *workspace.Log) (err error) {
 	}
 	result := *c
 	if err := r.runSetup(&result, log, r.plan.Setup.Script, env.Source()); err != nil {
+		if errors.Is(err, errSetupFailed) {
+			*c = result
+		}
 		return err
 	}
 	if result.Outcome != entropy.OutcomeSucceeded {
@@ -202,7 +205,9 @@ func (r *run) runSetup(c *entropy.Completion, log *workspace.Log, script, cwd st
 	child.item.Program, child.item.Same, child.activated = shellPath, exact.Run{}, r.activated
 	child.item.Assignment.Rank, child.item.Assignment.Members, child.item.Assignment.Places = 0, 0, nil
 	if exported.In(spec) {
-		spec.Env = exported.ForSetup(spec.Env, &r.item.As, workerPath())
+		if err := prepareSetup(child, !r.item.inPlace(), c); err != nil {
+			return err
+		}
 	}
 	var b *slot
 	if err := r.retryOnShortage(func() (err error) { b, err = r.e.slots.getWithReserve(&r.item.As); return err }); err != nil {

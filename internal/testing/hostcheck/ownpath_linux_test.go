@@ -71,17 +71,25 @@ func TestOwnPathUnderTheService(t *testing.T) {
 		echo 1 >~/.cache/a; echo 2 >~/.settings; echo 3 >$TMPDIR/model; mv $TMPDIR/model .; ln -s $PWD/model latest`,
 		`/home/ann/proj new data e-\S+ NoNewPrivs: 1 \S*nosuid.* model$`)
 	l.expect(runHere, "cat ~/.cache/a ~/.settings latest", "1 2 3")
-	for range 2 { // the second job finds the directory in the lasting home
-		l.expect(runHere, "mkdir -p ../results; date +%N >../results/a", `wrote \S+/results outside its directory; that stays on worker n1`)
-	}
+	l.expect("! "+runHere, "mkdir ../results", "Read-only file system")
+	l.expect(runHere, "mkdir ~/results; echo 1 | tee ~/results/a ~/model", `/results on worker n1.* is not saved`)
+	l.expect(runHere, "mv ~/model ~/backup; echo 2 >~/model; cat ~/backup ~/model; rm ~/model", "1 2$")
+	node.Sh("! ls entropy-homes/*/model && chmod 711 /home")
+	l.expect(runHere, "test ! -e /home/ann/proj", "/home cannot be listed")
+	node.Sh("chmod 755 /home")
 	node.Sh("test ! -e /home/ann && ls entropy-homes/*/results/a && ! ls -d entropy-homes/*/proj && ! grep ann /proc/self/mountinfo")
 	l.expect("entropy run --here -- ~/proj/bin/version", "", " new")
 	l.expect("PATH=$PWD/bin:$PATH entropy run --here -- version", "", " new")
 
 	node.Sh(oldCheckout + "; echo notes >../notes; mkdir ../.cache")
-	l.expect(runHere, "cd ~/proj; bin/version; cat ~/notes ~/.cache/a", "new notes 1")
+	l.expect(runHere, "cd ~/proj; bin/version; cat ../notes ~/.cache/a", "new notes 1")
+	l.expect(runHere, ": docker; echo $PWD", "containers and ssh sessions see another version.*/scratch$")
+	l.expect("! entropy run --here --setup /home/ann/proj/bin/version -- true", "", "setup names /home/ann/proj, but")
+	l.expect(`PYTHONPATH=$PWD/bin entropy run --here --setup 'case $PYTHONPATH in /home/*) exit 1; esac' -- bin/version`, "", "new$")
+	node.Sh("cp -r /home/ann/proj /home/link; cp -r /home/ann/proj entropy-homes/*/results/..")
+	l.expect("ln -s ann/proj /home/link; cd /home/link; "+runHere+" || true", "/home/link/bin/version", "differs from the shipped file| new$")
 	node.Sh("chmod 700 /home/ann")
-	l.expect(runHere, "cd ~/proj; bin/version; test ! -e ~/notes; cat ~/.cache/a", "new 1")
+	l.expect(runHere, "cd ~/proj; bin/version; test ! -e ../notes; cat ~/.cache/a", "new 1")
 
 	// A link on the worker must not lead the mount into a system directory or the worker's own.
 	for target, why := range map[string]string{"/etc": "is a system directory", l.Dir + "/entropy-homes": "overlaps the worker's own files"} {
@@ -93,10 +101,9 @@ func TestOwnPathUnderTheService(t *testing.T) {
 func TestOwnPathOutsideHome(t *testing.T) {
 	l := newOwnPathLab(t)
 	node := l.service("n1", "job", "")
-	l.expect(runHere+"; cat entropy-outside/home/ann/results/a", "mkdir ~/.cache ../results; touch ~/.cache/a; echo 42 >../results/a",
-		"wrote /home/ann/results outside its directory; that is kept in entropy-outside.* 42$")
-	l.expect("mkdir /tmp/x; cd /tmp/x; head -c 64M /dev/zero >large; "+runHere, "pwd -P; wc -c <large; mkdir /tmp/y; echo 1 >/tmp/y/z; touch ~/a",
-		"/tmp/x 67108864")
+	l.expect(runHere, "cd ~/proj; echo 42 >~/results", "results on worker n1.* is not saved")
+	l.expect(runBatch, "test $HOME = $TMPDIR; bin/version", "new$")
+	l.expect("mkdir /tmp/x; cd /tmp/x; "+runHere, "test ! -e /tmp/x; mkdir /tmp/y; echo 1 >/tmp/y/z; touch ~/a", "would make /tmp read-only")
 	node.Sh("test -s /tmp/y/z -a ! -e /tmp/x")
 
 	// The worker lacks even the first element of a macOS path. Apptainer needs the user namespace, which a chroot would deny.
@@ -118,6 +125,7 @@ func TestOwnPathOfEnvironments(t *testing.T) {
 		l.expect("ENV="+env+"; "+run, `test $VIRTUAL_ENV = $ENTROPY_ENV_DIR; echo $ENTROPY_PROJECT_DIR
 			$ENV/bin/python -m built; . $ENV/bin/activate; python -m built`, "/home/ann/proj 42 42")
 	}
+	l.expect("ENV=.venv; "+run, "python3 -m venv --without-pip .venv; test ! -L .venv/lib; echo private", "private$")
 }
 
 func TestOwnPathOfSlurmJobs(t *testing.T) {
@@ -149,10 +157,24 @@ func TestOwnPathWithoutMount(t *testing.T) {
 	node.As(testbed.Nobody).Worker("n1", "--token-file /home/token")
 	l.expect("! "+runHere, "cd ~/proj; bin/version", "the worker is not root.*bin/version on worker n1 differs from the shipped file")
 	l.expect("PATH=$PWD/bin:$PATH entropy run --here --id plain -- version; entropy job plain", "", " new .*the job's copy is not at /home/ann/proj")
-	l.expect(runHere+"; cat entropy-outside/home/ann/results", "echo 42 >../results", "that is kept in entropy-outside.* 42$")
+	l.expect(runHere+"; cat entropy-outside/results", "echo 42 >../results", "that is kept in entropy-outside.* 42$")
+	l.expect("! USER=ann "+runHere, `/home/"$USER"/proj/bin/version`, "differs from the shipped file")
+	node.Sh("mkdir /home/env")
+	l.expect(`mkdir -p /home/env/bin; touch /home/env/pyvenv.cfg; VIRTUAL_ENV=/home/env entropy run --here --setup true -- ls /home/env`, "",
+		"is not the built environment")
 	l.expect(runHere, "echo 42 >../../far", "far on worker n1.* is not saved")
 	node.Sh("rm -r /home/ann/proj")
 	l.expect("entropy run --here -- ~/proj/bin/version", "", " new")
+}
+
+func TestOwnPathAsRoot(t *testing.T) {
+	l := newOwnPathLab(t)
+	node := l.service("n1", "worker", "")
+	l.expect(runHere, "cd ~/proj; pwd -P; ! mkdir ../results", "Read-only file system.* /home/ann/proj$")
+	node.Sh("mkdir /home/ann")
+	l.expect(runBatch, "cd ~/proj; bin/version", "new$")
+	node.Sh("rmdir /home/ann; " + oldCheckout)
+	l.expect(runHere, "bin/version | tee ../results", "/home/ann/results on worker n1.* is not saved.* new$")
 }
 
 func TestOwnPathUnderAnAllowlist(t *testing.T) {

@@ -9,12 +9,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 )
 
-// link is a symbolic link in the copy or, without a target, a directory.
+// link is a symbolic link or, without a target, a directory.
 type link struct{ name, target string }
 
 // ownEnvironment returns the path of the submitter's environment, or "" if no built one replaces it.
 func (v *View) ownEnvironment() string {
-	if v.Built == "" || v.Spec.Setup == nil || v.Spec.Setup.Path == "" {
+	if v.Built == "" || v.makesEnvironment || v.Spec.Setup == nil || v.Spec.Setup.Path == "" {
 		return ""
 	}
 	return filepath.Clean(v.Spec.Setup.Path)

@@ -2,8 +2,7 @@ package ownpath
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
+	"cmp"
 	"io"
 	"path/filepath"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/jobfs"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
-	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -20,6 +18,7 @@ import (
 const (
 	maxScript = 1 << 20 // bytes of one file
 	maxText   = 4 << 20 // bytes of all files
+	maxUser   = 64      // bytes of a user name
 	maxWords  = 2000    // words that are tried as file names
 )
 
@@ -29,6 +28,10 @@ var (
 	buildTools = []string{"cmake", "ctest", "make", "ninja"}
 	// leavesNamespace matches programs that resolve paths outside the job's mount namespace.
 	leavesNamespace = lazyregexp.New(`\b(apptainer|singularity|docker|podman|nerdctl|enroot|ssh)\b`)
+
+	createsEnvironment = lazyregexp.New(`-m\s*venv\s|\bvirtualenv\s+[-.$"/~]|\bvirtualenv\s+v?env\b|\buv\s+(sync|venv|add)\b`)
+	createsDirectory   = lazyregexp.New(`\b(mkdir|makedirs|clone|rsync)\b[^\n;&|]*`)
+	userName           = lazyregexp.New(`\$(USER\b|LOGNAME\b|\{USER\}|\{LOGNAME\}|\(whoami\)|\(id -un\))`)
 )
 
 // mentions finds the paths that a job names in its command, its scripts and the variables that the user set.
@@ -57,6 +60,10 @@ func (v *View) readMentions() *mentions {
 		}
 		return nil
 	})
+	user := cmp.Or(v.Spec.Env["USER"], v.Spec.Env["LOGNAME"], v.As.Name)
+	if text := m.text(); len(user) <= maxUser && userName().MatchString(text) {
+		m.scripts = []byte(strings.ReplaceAll(userName().ReplaceAllLiteralString(text, user), `"`, ""))
+	}
 	if home := v.Spec.Env["HOME"]; filepath.IsAbs(home) {
 		m.home = filepath.Clean(home)
 	} else if guess := usualHome().FindStringSubmatch(v.dir); guess != nil {
@@ -101,9 +108,9 @@ func openReal(name string) (io.ReadCloser, error) {
 	return jobfs.Open(real)
 }
 
-func (m *mentions) contains(text string) bool {
-	return strings.Contains(strings.Join(m.spec.Command, " "), text) || bytes.Contains(m.scripts, []byte(text))
-}
+func (m *mentions) text() string { return strings.Join(m.spec.Command, " ") + "\n" + string(m.scripts) }
+
+func (m *mentions) contains(text string) bool { return strings.Contains(m.text(), text) }
 
 func (m *mentions) names(dir string) bool { return m.namesExactly(dir) || m.namesInHome(dir) }
 
@@ -123,45 +130,13 @@ func (m *mentions) namesInHome(dir string) bool {
 		})
 }
 
-// staleFile returns a file that the job would reach by naming its directory, and that differs from the shipped one.
-// It returns "" if there is none.
-func (v *View) staleFile(named *mentions) (file string, _ error) {
-	if v.Spec.Image != "" || v.Project == "" {
-		return "", nil
-	}
-	dirs := []string{v.dir}
-	if named.namesInHome(v.dir) { // the job may have another HOME here
-		env := map[string]string{"HOME": v.Spec.Env["HOME"]}
-		v.Repair(env)
-		dirs = slices.Compact(append(dirs, filepath.Join(env["HOME"], strings.TrimPrefix(v.dir, named.home))))
-	}
-	m, err := v.Project.Manifest()
-	if err != nil {
-		return "", err
-	}
-	err = v.As.Do(func() error {
-		for _, dir := range dirs {
-			if i := slices.IndexFunc(m.Entries, func(e tree.Entry) bool { return differs(dir, &e) }); i >= 0 {
-				file = filepath.Join(dir, m.Entries[i].Path)
-				break
-			}
-		}
-		return nil
-	})
-	return file, err
+// belowHome returns a path relative to the submitter's home directory, if it lies below that.
+func (m *mentions) belowHome(path string) (string, bool) {
+	below, ok := strings.CutPrefix(path, m.home+"/")
+	return below, ok && m.home != ""
 }
 
-// differs reports whether dir has a readable file with another content than the entry's.
-func differs(dir string, e *tree.Entry) bool {
-	if e.Kind != tree.File || shipped.IsCache(e.Path) {
-		return false
-	}
-	f, err := openReal(filepath.Join(dir, e.Path))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	h := sha256.New()
-	_, err = io.Copy(h, io.LimitReader(f, e.Size+1))
-	return err != nil || hex.EncodeToString(h.Sum(nil)) != e.SHA256
+// creates reports whether the job seems to create a directory, given the end of its path.
+func (m *mentions) creates(below string) bool {
+	return slices.ContainsFunc(createsDirectory().FindAllString(m.text(), -1), func(command string) bool { return strings.Contains(command, "/"+below) })
 }

@@ -9,8 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -20,22 +18,20 @@ import (
 // maxEntries limits the entries of a covered directory. Each takes a mount.
 const maxEntries = 10_000
 
-// accountDirs are the entries of HOME that programs must write to, so the submitter's read-only ones are left out.
-var accountDirs = []string{".apptainer", ".cache", ".config", ".npm", ".nv", ".triton"}
+// standIn is an open tmpfs mount that the job sees, read-only, in the place of a directory.
+type standIn int
 
 // builder fills a new namespace, on a thread that is inside it.
 type builder struct {
 	*View
 	*layout
-	inside userdb.Namespace
+	inside   userdb.Namespace
+	standIns map[string]standIn // by path
 }
 
 // mount creates the job's namespace.
 func (v *View) mount(l *layout) (err error) {
-	if err := os.Mkdir(v.store(), 0o700); err != nil {
-		return err
-	}
-	v.namespace, err = v.Base.Derive(func(n userdb.Namespace) error { return (&builder{v, l, n}).build() })
+	v.namespace, err = v.Base.Derive(func(n userdb.Namespace) error { return (&builder{v, l, n, map[string]standIn{}}).build() })
 	if errors.Is(err, unix.ENOSYS) {
 		return errors.New("the mount needs Linux 5.12")
 	}
@@ -43,22 +39,27 @@ func (v *View) mount(l *layout) (err error) {
 }
 
 func (b *builder) build() error {
-	if b.home != "" {
-		if _, err := b.standInFor(b.home); err != nil {
-			return err
+	defer func() {
+		for _, s := range b.standIns {
+			unix.Close(int(s))
 		}
-	}
+	}()
 	for _, t := range b.targets {
 		if err := b.addTarget(t); err != nil {
 			return err
+		}
+	}
+	for path, s := range b.standIns {
+		if err := unix.MountSetattr(int(s), "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}); err != nil {
+			return fmt.Errorf("%s cannot be made read-only: %w", path, err)
 		}
 	}
 	if b.Alias == "" || b.targets[0].link {
 		return nil
 	}
 	// Cover the alias with a link to the own path, so that both lead to the same mount.
-	alias := b.store() + "/alias"
-	if err := os.Symlink(b.dir, alias); err != nil {
+	alias := b.Workspace.Path() + "/own-path"
+	if err := os.Symlink(b.dir, alias); err != nil && !os.IsExist(err) {
 		return err
 	}
 	return bind(place{unix.AT_FDCWD, alias}, place{unix.AT_FDCWD, b.Alias}, 0)
@@ -71,7 +72,7 @@ func (b *builder) addTarget(t target) error {
 		if err != nil {
 			return err
 		}
-		return parent.addLink(filepath.Base(t.path), t.source)
+		return unix.Symlinkat(t.source, int(parent), filepath.Base(t.path))
 	}
 	at, err := b.mountPoint(t.path)
 	if err != nil {
@@ -116,113 +117,75 @@ func (b *builder) mountPoint(dir string) (int, error) {
 }
 
 // standInFor returns the stand-in at a path, and creates it if necessary.
-func (b *builder) standInFor(dir string) (*standIn, error) {
-	if i := slices.IndexFunc(b.standIns, func(s *standIn) bool { return s.path == dir }); i >= 0 {
-		return b.standIns[i], nil
+func (b *builder) standInFor(dir string) (standIn, error) {
+	if s, ok := b.standIns[dir]; ok {
+		return s, nil
 	}
 	at, err := b.mountPoint(dir)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	defer unix.Close(at)
-	s := &standIn{path: dir, store: b.store() + "/" + strconv.Itoa(len(b.standIns)), known: map[string]string{}, inHome: within(dir, b.home)}
-	if err := os.Mkdir(s.store, 0o700); err != nil {
-		return nil, err
+	entries, err := b.visibleEntries(at, dir)
+	if err != nil {
+		return 0, err
 	}
-	if err := b.fill(s, at); err != nil {
-		return nil, err
+	s, err := newStandIn()
+	if err != nil {
+		return 0, mountError(err)
 	}
-	b.standIns = append(b.standIns, s)
-	if err = bind(place{unix.AT_FDCWD, s.store}, place{dir: at}, unix.MOUNT_ATTR_NOSUID); err == nil && dir == "/" {
+	b.standIns[dir] = s
+	if err := attach(int(s), place{dir: at}); err != nil {
+		return 0, mountError(err)
+	}
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if b.isTarget(path) || b.leadsToTarget(path) && !e.IsDir() {
+			continue
+		}
+		if err := b.mirrorEntry(s, at, e); err != nil && !errors.Is(err, unix.ENOENT) {
+			return 0, fmt.Errorf("%s cannot be kept visible: %w", path, err)
+		}
+	}
+	if dir == "/" {
 		err = unix.Setns(int(b.inside), unix.CLONE_NEWNS) // moves this thread's root to the new mount
 	}
 	return s, err
 }
 
-// fill gives a stand-in the entries and permissions of the open directory that it will cover. If the account cannot
-// enter that directory, or it is only a mount point, the stand-in is empty and belongs to the account.
-func (b *builder) fill(s *standIn, covered int) error {
+func newStandIn() (standIn, error) {
+	config, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(config)
+	err = cmp.Or(unix.FsconfigSetString(config, "source", "entropy"), unix.FsconfigSetString(config, "mode", "755"), unix.FsconfigCreate(config))
+	if err != nil {
+		return 0, err
+	}
+	fd, err := unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	return standIn(fd), err
+}
+
+// visibleEntries returns the entries that a stand-in for an open directory must have: none if the account cannot enter it.
+// Every user can read the names of mounts in /proc, so it refuses a directory that not every user can list.
+func (b *builder) visibleEntries(covered int, path string) (entries []fs.DirEntry, err error) {
 	var kind unix.Statfs_t
 	if unix.Fstatfs(covered, &kind) == nil && kind.Type == unix.AUTOFS_SUPER_MAGIC {
-		return fmt.Errorf("the mount would hide the automounts in %s", s.path)
+		return nil, fmt.Errorf("the mount would hide the automounts in %s", path)
 	}
-	var st unix.Stat_t
-	if err := unix.Fstat(covered, &st); err != nil {
-		return err
+	if !b.may(path, unix.X_OK) {
+		return nil, nil
 	}
-	uid, gid, mode := b.As.UID, b.As.GID, uint32(0o755)
-	if st.Mode&0o777 != 0 && b.may(s.path, unix.X_OK) {
-		if err := b.mirror(s, covered, ""); err != nil {
-			return err
-		}
-		switch readable := b.may(s.path, unix.R_OK); {
-		case s.path == b.home && !readable:
-			uid, gid, mode = 0, 0, unix.S_ISVTX|0o733
-		case s.path == b.home:
-		case !readable:
-			uid, gid, mode = 0, 0, 0o711
-		case !b.may(s.path, unix.W_OK):
-			uid, gid = 0, 0
-		case st.Mode&unix.S_ISVTX != 0:
-			uid, gid, mode, s.lasting = 0, 0, unix.S_ISVTX|0o777, s.path
-		default:
-			s.lasting = s.path
+	if err := b.As.Do(func() (err error) { entries, err = readEntries(covered, path); return err }); err != nil {
+		return nil, fmt.Errorf("%s cannot be listed: %w", path, err)
+	}
+	for dir, need := path, fs.FileMode(0o005); dir != "/" && len(entries) > 0; dir, need = filepath.Dir(dir), 0o001 {
+		if info, err := os.Lstat(dir); err != nil || info.Mode()&need != need {
+			return nil, fmt.Errorf("the mount would show the names in %s to other users", path)
 		}
 	}
-	if s.inHome && b.LastingHome != "" {
-		if err := b.addHome(s, &st); err != nil {
-			return err
-		}
-	}
-	return cmp.Or(unix.Chown(s.store, uid, gid), unix.Chmod(s.store, mode))
-}
-
-// addHome connects a stand-in at or below HOME to the account's lasting home.
-func (b *builder) addHome(s *standIn, covered *unix.Stat_t) error {
-	dir, _ := b.resolve(b.LastingHome + strings.TrimPrefix(s.path, b.home))
-	if s.path != b.home {
-		var st unix.Stat_t
-		if s.lasting == "" || unix.Stat(dir, &st) == nil && st.Dev == covered.Dev && st.Ino == covered.Ino {
-			s.lasting = dir
-		}
-		return nil
-	}
-	s.lasting = dir
-	_ = b.As.Do(func() error { return os.Mkdir(dir+"/.cache", 0o700) }) // so that running jobs share it; it usually exists
-	fd, err := b.open(dir)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-	return b.mirror(s, fd, dir)
-}
-
-// mirror adds the entries of an open directory to a stand-in. If the directory stays visible at the path `visible`, its
-// files become links rather than mounts, so that programs can replace them.
-func (b *builder) mirror(s *standIn, dir int, visible string) error {
-	var entries []fs.DirEntry
-	list := func() (err error) { entries, err = readEntries(dir, cmp.Or(visible, s.path)); return err }
-	if b.As.Do(list) != nil { // the account may be able to enter it, but not to list it
-		if err := list(); err != nil {
-			return fmt.Errorf("%s cannot be listed: %w", s.path, err)
-		}
-	}
-	for _, e := range entries {
-		name, path := e.Name(), filepath.Join(s.path, e.Name())
-		var err error
-		switch _, taken := s.known[name]; {
-		case taken, b.isTarget(path), b.leadsToTarget(path) && !e.IsDir():
-		case s.path == b.home && visible == "" && name[0] == '.' && (slices.Contains(accountDirs, name) || !b.may(path, unix.R_OK)):
-		case visible != "" && !e.IsDir():
-			err = s.addLink(name, visible+"/"+name)
-		default:
-			err = b.mirrorEntry(s, dir, e)
-		}
-		if err != nil && !errors.Is(err, unix.ENOENT) { // entries of /tmp come and go
-			return fmt.Errorf("%s cannot be kept visible: %w", path, err)
-		}
-	}
-	return nil
+	return entries, nil
 }
 
 func readEntries(dir int, path string) ([]fs.DirEntry, error) {
@@ -242,7 +205,7 @@ func readEntries(dir int, path string) ([]fs.DirEntry, error) {
 }
 
 // mirrorEntry mounts one entry in a stand-in, or copies it if it is a symbolic link.
-func (b *builder) mirrorEntry(s *standIn, dir int, e fs.DirEntry) error {
+func (b *builder) mirrorEntry(s standIn, dir int, e fs.DirEntry) error {
 	var fd int
 	err := b.As.Do(func() (err error) {
 		fd, err = unix.Openat(dir, e.Name(), unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -258,36 +221,25 @@ func (b *builder) mirrorEntry(s *standIn, dir int, e fs.DirEntry) error {
 	if err := s.add(e.Name(), e.IsDir()); err != nil {
 		return err
 	}
-	point := s.store + "/" + e.Name()
-	if err = bind(place{dir: fd}, place{unix.AT_FDCWD, point}, 0); err != nil {
-		delete(s.known, e.Name())
-		return cmp.Or(os.Remove(point), err)
+	return bind(place{dir: fd}, place{int(s), e.Name()}, 0)
+}
+
+// add creates a mount point.
+func (s standIn) add(name string, isDir bool) error {
+	if isDir {
+		return unix.Mkdirat(int(s), name, 0)
 	}
-	return nil
+	return unix.Mknodat(int(s), name, unix.S_IFREG, 0)
 }
 
-// add creates a mount point. It has no permissions, so that it is not mistaken for a directory of the host.
-func (s *standIn) add(name string, isDir bool) error {
-	if s.known[name] = ""; isDir {
-		return os.Mkdir(s.store+"/"+name, 0)
-	}
-	return unix.Mknod(s.store+"/"+name, unix.S_IFREG, 0)
-}
-
-func (s *standIn) addLink(name, target string) error {
-	s.known[name] = target
-	return os.Symlink(target, s.store+"/"+name)
-}
-
-// copyLink copies an open symbolic link. It keeps the owner, on which fs.protected_symlinks depends.
-func (s *standIn) copyLink(name string, fd int) error {
-	var st unix.Stat_t
+// copyLink copies an open symbolic link.
+func (s standIn) copyLink(name string, fd int) error {
 	target := make([]byte, unix.PathMax)
 	n, err := unix.Readlinkat(fd, "", target)
-	if err := cmp.Or(err, unix.Fstat(fd, &st)); err != nil {
+	if err != nil {
 		return err
 	}
-	return cmp.Or(s.addLink(name, string(target[:n])), os.Lchown(s.store+"/"+name, int(st.Uid), int(st.Gid)))
+	return unix.Symlinkat(string(target[:n]), int(s), name)
 }
 
 // place names a file as the *at system calls do. Without a name, it is the open file itself.
@@ -306,8 +258,16 @@ func bind(from, to place, attributes uint64) error {
 		err = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: attributes})
 	}
 	if err == nil {
-		err = unix.MoveMount(fd, "", to.dir, to.name, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
+		err = attach(fd, to)
 	}
+	return mountError(err)
+}
+
+func attach(mount int, to place) error {
+	return unix.MoveMount(mount, "", to.dir, to.name, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
+}
+
+func mountError(err error) error {
 	switch {
 	case errors.Is(err, unix.ENOSPC): // not a full disk, for which the job would wait
 		return errors.New("the limit fs.mount-max was reached")

@@ -4,9 +4,8 @@
 // path is a symbolic link to the copy, because scripts rely on renaming files between the copy, TMPDIR and the checkpoint
 // directory, which fails between mounts.
 //
-// Nothing is created on the host. If the path is missing, a stand-in covers its nearest ancestor: a directory in the
-// job's workspace, in which the ancestor's entries are mounted again. A stand-in also makes the submitter's HOME
-// writable. When the job ends, new entries move from each stand-in to the directory that it stood for, or into the copy.
+// Outside the copy, a job writes to real directories or is denied. If the path is missing, a read-only stand-in covers its
+// nearest ancestor, whose entries are mounted in it again. The job's HOME is a real directory with a link to the path.
 //
 // The client chooses the paths, so they are resolved and opened with the permissions of the job's account.
 package ownpath
@@ -25,7 +24,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/exported"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/userdb"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
@@ -44,14 +42,12 @@ type Config struct {
 	Placed    time.Time         // files changed after this time are the job's
 	Print     func(line string) // writes to the job's standard error
 
-	Alias       string // a link to the copy that has the same path on all nodes, or ""
-	Built       string // the environment that the job's setup built, or ""
-	LastingHome string // the account's home, if it outlasts the job
-	Aside       string // the subdirectory of the copy for files that were written beside it
+	Alias string // a link to the copy that has the same path on all nodes, or ""
+	Built string // the environment that the job's setup built, or ""
 
 	Allowed    bool             // the allowlist, if any, allows the mount
 	NoNewPrivs bool             // the job has no_new_privs even without a mount
-	Reserved   []string         // the worker's directories and files
+	Reserved   []string         // the worker's directories and files; for an image, the paths in the container
 	Base       userdb.Namespace // the namespace that the job would otherwise start in
 }
 
@@ -61,12 +57,20 @@ type View struct {
 	dir   string // the directory's own path
 	shown bool   // the copy appears there
 
-	usesHostPath bool // its batch script may pass $PWD to a program that cannot see the own path
+	usesHostPath bool // it may pass $PWD to a program that cannot see the own path
 
 	namespace userdb.Namespace
-	standIns  []*standIn
-	links     []link // what linkEnvironment created, in order
+	beside    []os.DirEntry // the workspace's entries at the start, if the job can add to them
+	links     []link        // what linkEnvironment created, in order
+
+	makesEnvironment bool // it creates a Python environment itself, so the built one must not be in the way
+
+	linksHome bool   // Home is the job's HOME, and the worker may add links to it
+	homeLinks []link // the links that the job uses there
+	caches    string // the account's cache directory, if a temporary home replaces the account's
 }
+
+const writable = unix.W_OK | unix.X_OK
 
 // ErrStale means that the job would use the worker's version of a shipped file. The completion already describes that.
 var ErrStale = errors.New("the worker has another version of the job's directory")
@@ -79,7 +83,11 @@ func Open(conf Config, c *entropy.Completion) (*View, error) {
 		return v, nil
 	}
 	named := v.readMentions()
-	v.usesHostPath = v.Spec.Batch != nil && leavesNamespace().Match(named.scripts)
+	v.usesHostPath = v.Spec.Image == "" && leavesNamespace().MatchString(named.text())
+	if own := v.ownEnvironment(); own != "" && createsEnvironment().MatchString(named.text()) {
+		v.makesEnvironment = true
+		v.warnf(c, "the built environment is not at %s, because the job's scripts create an environment", own)
+	}
 	if v.Spec.Image != "" && named.contains("../") {
 		v.warnf(c, "the job names a path with ../, but files outside its directory are deleted with the container")
 	}
@@ -87,23 +95,18 @@ func Open(conf Config, c *entropy.Completion) (*View, error) {
 	if system.Shortage(why) {
 		return nil, fmt.Errorf("mount the job's directory: %w", why)
 	}
-	if v.shown = why == nil; v.shown {
-		return v, nil
-	}
-	note := fmt.Sprintf("%s%s, because %v", shipped.Elsewhere, v.dir, why)
-	if !named.names(v.dir) {
+	v.shown = why == nil
+	switch note := fmt.Sprintf("%s%s, because %v", shipped.Elsewhere, v.dir, why); {
+	case v.shown:
+	case named.names(v.dir):
+		v.warnf(c, "%s", note)
+	default:
 		c.Notes = append(c.Notes, human.Ellipsis(note, entropy.MaxMessage))
-		return v, nil
 	}
-	v.warnf(c, "%s", note)
-	file, err := v.staleFile(named)
-	if err != nil {
+	v.warnOfOldFiles(named, c)
+	if err := v.namespace.Do(func() error { return v.checkStale("the job", named, c) }); err != nil {
+		v.release()
 		return nil, err
-	}
-	if file != "" {
-		jobdir.Fail(c, fmt.Sprintf("the job names %s, but %s on worker %s differs from the shipped file; use relative paths, or update that directory",
-			v.dir, file, v.Worker))
-		return nil, ErrStale
 	}
 	return v, nil
 }
@@ -114,7 +117,7 @@ func (v *View) show(named *mentions, c *entropy.Completion) error {
 	case !v.Allowed:
 		return errors.New("the worker's allowlist lacks shipped: true")
 	case v.Spec.Image != "": // the container runtime mounts it
-		return refuse(v.dir, []string{"/entropy"})
+		return refuse(v.dir, v.Reserved)
 	case !workspace.CanMount():
 		return errors.New("the worker is not root with CAP_SYS_ADMIN on Linux")
 	}
@@ -122,35 +125,40 @@ func (v *View) show(named *mentions, c *entropy.Completion) error {
 	if !wanted && !v.NoNewPrivs {
 		return errors.New("the script does not name that path, and the mount would disable setuid programs")
 	}
+	if err := v.chooseHome(named); err != nil {
+		return err
+	}
+	err := v.mountAll(named, wanted, c)
+	if err != nil {
+		if v.unlinkHome(); within(v.Home, v.Temp) && !system.Shortage(err) { // no other job shares this home, so it needs no mount
+			v.linkHome(named, v.dir, v.Workspace.Scratch(), "")
+		}
+	} else if wanted && named.home == v.dir {
+		v.Home = v.dir
+	}
+	return err
+}
+
+// mountAll shows the copy and the built environment at their own paths, and in HOME.
+func (v *View) mountAll(named *mentions, wanted bool, c *entropy.Completion) error {
 	dir, err := v.locate(v.dir, wanted)
 	if err != nil {
 		return err
 	}
 	l := layout{targets: []target{{path: dir, source: v.Workspace.Scratch(), link: v.Spec.Batch != nil}}}
+	l.targets = append(l.targets, v.linkHome(named, v.dir, v.dir, v.Workspace.Scratch())...)
 	if own := v.ownEnvironment(); own != "" && !within(own, v.dir) {
 		if env, err := v.locate(own, wanted); err != nil {
 			v.warnf(c, "the built environment is not at %s, because %v", own, err)
-		} else if !within(env, dir) && !within(dir, env) {
-			l.targets = append(l.targets, target{path: env, source: v.Built})
+		} else if !overlaps(env, dir) {
+			l.targets = append(append(l.targets, target{path: env, source: v.Built}), v.linkHome(named, own, own, v.Built)...)
 		}
 	}
-	home, _ := v.resolve(named.home)
-	keepsHome := named.home != "" && !isSystem(home) && l.leadsToTarget(home) && (wanted || v.LastingHome == "")
-	if keepsHome && !l.isTarget(home) && !v.may(home, unix.W_OK|unix.X_OK) {
-		l.home = home
-	}
-	if err := v.mount(&l); err != nil {
-		v.standIns = nil
-		return cmp.Or(workspace.RemoveAll(v.store()), err)
-	}
-	if keepsHome {
-		v.Home = named.home
-	}
-	return nil
+	return v.mount(&l)
 }
 
-// locate returns the real path at which to show a directory, or the reason why it must not be shown. Unless the job is
-// known to want that, it covers no directory in which the job might share new entries with other processes.
+// locate returns the real path at which to show a directory, or the reason why it must not be shown. A stand-in never
+// covers a directory that the job can write to, except / and /home for a job of root that wants the path.
 func (v *View) locate(path string, wanted bool) (string, error) {
 	real, existing := v.resolve(path)
 	if err := cmp.Or(refuse(path, v.Reserved), refuse(real, v.Reserved)); err != nil {
@@ -159,8 +167,9 @@ func (v *View) locate(path string, wanted bool) (string, error) {
 	switch {
 	case v.Spec.Batch != nil && v.may(real, unix.F_OK):
 		return "", errors.New("the worker has that path too")
-	case !wanted && v.As.UID != 0 && existing != "/tmp" && existing != "/var/tmp" && v.may(existing, unix.W_OK|unix.X_OK):
-		return "", fmt.Errorf("the script does not name that path, and the mount would cover %s", existing)
+	case existing == real, wanted && (existing == "/" || existing == "/home"):
+	case v.may(existing, writable):
+		return "", fmt.Errorf("the mount would make %s read-only", existing)
 	}
 	return real, nil
 }
@@ -196,8 +205,11 @@ func (v *View) Environment(list []string) []string {
 		return list
 	}
 	return exported.Edit(list, func(env map[string]string) {
-		if _, set := v.Spec.Env["HOME"]; !set {
+		if _, set := v.Spec.Env["HOME"]; !set || v.linksHome {
 			env["HOME"] = v.Home
+		}
+		if v.caches != "" && env["XDG_CACHE_HOME"] == "" {
+			env["XDG_CACHE_HOME"] = v.caches
 		}
 		if v.shown && within(env["TMPDIR"], v.dir) { // the copy may lack it
 			delete(env, "TMPDIR")
@@ -207,25 +219,30 @@ func (v *View) Environment(list []string) []string {
 		if v.shown && v.Spec.Batch != nil && !strings.ContainsAny(v.dir, "\"\n") { // Apptainer does not mount a working directory that is a link
 			env["APPTAINER_MOUNT"] = strings.TrimSpace(env["APPTAINER_MOUNT"] + "\n" + `type=bind,"src=` + v.Workspace.Scratch() + `","dst=` + v.dir + `"`)
 		}
-		for name, value := range env {
-			if strings.HasSuffix(name, "PATH") && strings.Contains(value, v.dir) {
-				dirs := strings.Split(value, ":")
-				for i := range dirs {
-					dirs[i] = v.redirect(dirs[i])
-				}
-				env[name] = strings.Join(dirs, ":")
-			}
-		}
+		editSearchPaths(env, v.redirect)
 	})
+}
+
+// editSearchPaths replaces each directory in variables such as PATH and PYTHONPATH.
+func editSearchPaths(env map[string]string, replace func(string) string) {
+	for name, value := range env {
+		if strings.HasSuffix(name, "PATH") {
+			dirs := strings.Split(value, ":")
+			for i := range dirs {
+				dirs[i] = replace(dirs[i])
+			}
+			env[name] = strings.Join(dirs, ":")
+		}
+	}
 }
 
 // redirect maps a path in the submitter's directory or environment to the job's, if the job has the file but cannot
 // reach it by that path. It returns other paths unchanged.
 func (v *View) redirect(path string) string {
-	if !v.InCopy || v.shown {
+	if !v.InCopy || v.shown && (within(path, v.dir) || within(path, v.ownEnvironment())) {
 		return path
 	}
-	for _, pair := range [][2]string{{v.ownEnvironment(), v.Built}, {v.dir, v.Workdir()}} {
+	for _, pair := range [][2]string{{v.ownEnvironment(), v.Built}, {v.dir, v.Workdir()}, {shellPath(v.Spec), v.Workdir()}} {
 		if moved := pair[1] + strings.TrimPrefix(path, pair[0]); within(path, pair[0]) && v.may(moved, unix.F_OK) {
 			return moved
 		}
@@ -267,7 +284,7 @@ func (v *View) Begin(c *entropy.Completion) {
 	if err := v.As.Do(v.linkEnvironment); err != nil {
 		v.warnf(c, "the built environment is not at %s: %v", v.ownEnvironment(), err)
 	}
-	if v.shown || v.Spec.Batch != nil || v.As.UID != 0 { // the job cannot write to its workspace, or package jobdir checks that
+	if v.shown && !v.usesHostPath || v.Spec.Batch != nil || v.As.UID != 0 { // the job cannot write to its workspace, or package jobdir checks that
 		return
 	}
 	list, err := os.ReadDir(v.Workspace.Path())
@@ -275,31 +292,25 @@ func (v *View) Begin(c *entropy.Completion) {
 		v.warnf(c, "files written beside the job's directory will not be kept: %v", err)
 		return
 	}
-	parent := &standIn{path: filepath.Dir(v.dir), store: v.Workspace.Path(), known: map[string]string{workspace.Stdout: "", workspace.Stderr: ""}}
-	for _, e := range list {
-		parent.known[e.Name()] = ""
-	}
-	v.standIns = append(v.standIns, parent)
+	v.beside = list
 }
 
-// Close removes the view, and keeps and reports what the job wrote beside its copy. The job's processes must be gone.
+// Close removes the view, and reports what the job wrote outside its copy. The job's processes must be gone.
 func (v *View) Close(c *entropy.Completion) {
-	if v == nil {
-		return
+	if v != nil {
+		v.release()
+		v.reportOutside(c)
 	}
+}
+
+func (v *View) release() {
 	if v.namespace != 0 {
 		_ = unix.Close(int(v.namespace))
 		v.namespace = 0
 	}
 	_ = v.As.Do(v.unlinkEnvironment) // a remaining environment is not saved either
-	if len(v.standIns) > 0 {
-		v.keepStrays(c)
-		_ = workspace.RemoveAll(v.store()) // at the latest, it is removed with the workspace
-	}
+	v.unlinkHome()
 }
-
-// store returns the directory that holds the stand-ins. While the job runs, only the worker can enter it.
-func (v *View) store() string { return v.Workspace.Path() + "/stand-ins" }
 
 // may reports whether the job's account has the given access to a file.
 func (v *View) may(path string, access uint32) bool {

@@ -67,7 +67,6 @@ func (v *View) resolve(path string) (real, existing string) {
 // layout describes how a job's namespace differs from the host. Its paths contain no symbolic links.
 type layout struct {
 	targets []target // the copy comes first
-	home    string   // the submitter's HOME, if the account's home must stand in for it
 }
 
 // target makes the directory source appear at path.

@@ -100,6 +100,13 @@ func TestDerivedNamespaceIsPrivateAndFollowsUsers(t *testing.T) {
 		})
 		must(t, err)
 		defer unix.Close(int(derived))
+		threads := map[int]bool{}
+		for range 10 {
+			must(t, derived.Do(func() error { threads[unix.Gettid()] = true; return nil }))
+		}
+		if len(threads) != 1 {
+			t.Errorf("consecutive calls used %d threads, want 1", len(threads))
+		}
 		if _, err := os.Stat("/run/own"); err == nil || read("/run/own") != "" {
 			t.Error("the mount is not private")
 		}

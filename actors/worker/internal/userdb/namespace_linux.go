@@ -57,36 +57,61 @@ func (n Namespace) Do(f func() error) error {
 	if n == 0 {
 		return f()
 	}
-	return onSpareThread(func() error { return n.Within(f) })
+	var t thread
+	select {
+	case t = <-idleThreads:
+	default:
+		t = make(thread)
+		go t.serve()
+		if err := t.call(probe); err != nil {
+			close(t)
+			return err
+		}
+	}
+	err := t.call(func() error { return n.Within(f) })
+	select {
+	case idleThreads <- t:
+	default:
+		close(t)
+	}
+	return err
 }
 
-// onSpareThread calls f on a thread that is never used again.
-func onSpareThread(f func() error) error {
+// thread runs functions on an OS thread that no other goroutine uses. Closing it ends that thread.
+type thread chan func()
+
+// idleThreads are reused, because a process at its task limit cannot replace a thread that has ended.
+var idleThreads = make(chan thread, 256)
+
+func (t thread) serve() {
+	runtime.LockOSThread()
+	for f := range t {
+		f()
+	}
+}
+
+func (t thread) call(f func() error) error {
 	done := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		done <- f()
-	}()
+	t <- func() { done <- f() }
 	return <-done
 }
 
 // Derive returns a copy of the namespace, which receives its mounts but passes none back. It calls fill inside the
 // copy. The caller must close the result.
 func (n Namespace) Derive(fill func(Namespace) error) (derived Namespace, err error) {
-	err = onSpareThread(func() error {
-		if err := probe(); err != nil {
+	base, err := host()
+	if err != nil {
+		return 0, err
+	}
+	err = cmp.Or(n, base).Do(func() (err error) {
+		if derived, err = separate(); err != nil {
 			return err
 		}
-		return cmp.Or(n, Namespace(hostNamespace.Load().Fd())).Within(func() (err error) {
-			if derived, err = separate(); err != nil {
-				return err
-			}
-			if err = fill(derived); err != nil {
-				unix.Close(int(derived))
-				derived = 0
-			}
-			return err
-		})
+		if err = fill(derived); err != nil {
+			unix.Close(int(derived))
+			derived = 0
+		}
+		return err
 	})
 	return derived, err
 }
