@@ -49,7 +49,7 @@ func (r *run) collect(x *spool.Exit) {
 	if w.Names = map[string]string{}; r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
 	}
-	if own := r.view.Path(); own != "" {
+	for _, own := range r.view.Paths() {
 		w.Names[own] = r.dir.Scratch()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -107,7 +107,7 @@ func (r *run) noteUndeclared(x *spool.Exit) {
 		x.Changes, err = true, undeclared.Discard(r.dir)
 	case r.plan.Project != "":
 		x.Changes, err = undeclared.SaveList(r.dir, &r.plan, &r.item.As,
-			&changes.Start{Placed: r.placed, Continued: spec.Here != nil, Aliases: []string{r.view.Path(), r.shared}})
+			&changes.Start{Placed: r.placed, Continued: spec.Here != nil, Aliases: append(r.view.Paths(), r.shared)})
 	case spec.Actor || c.Outcome == entropy.OutcomeStopped && c.Reason != entropy.ReasonCancel: // it will run again
 	default:
 		if note := undeclared.Note(r.dir, spec, c.Artifacts); note != "" {

@@ -75,7 +75,7 @@ func (r *run) restoreCopy(c *entropy.Completion, log io.Writer) (err error) {
 		return nil
 	}
 	r.copy, err = jobdir.Restore(jobdir.Config{Attempt: r.item.attempt(), Source: batch.Source(&r.item.Assignment),
-		Workspace: r.dir, Plan: &r.plan, Alias: r.shared, OwnPath: r.view.Path(), Placed: r.placed}, c)
+		Workspace: r.dir, Plan: &r.plan, Alias: r.shared, OwnPaths: r.view.Paths(), Placed: r.placed}, c)
 	if err != nil && !errors.As(err, new(jobdir.PermanentError)) {
 		return workerFault(err)
 	}

@@ -68,7 +68,7 @@ func TestOwnPathUnderTheService(t *testing.T) {
 	node.Sh("mkdir /home/shared /home/bob; mount -t tmpfs data /home/shared; echo data >/home/shared/set; touch /home/bob/x; chmod 700 /home/bob")
 	l.expect(runHere+"; readlink latest", `pwd -P; cd ~/proj; bin/version; cat /home/shared/set; whoami; grep NoNewPrivs /proc/self/status
 		findmnt -no OPTIONS $PWD; test ! -e /home/bob/x -a ! -w /home -a -z "$SLURM_JOB_ID"
-		echo 1 >~/.cache/a; echo 2 >~/.settings; echo 3 >$TMPDIR/model; mv $TMPDIR/model .; ln -s $PWD/model latest`,
+		mkdir -p ~/.cache; echo 1 >~/.cache/a; echo 2 >~/.settings; echo 3 >$TMPDIR/model; mv $TMPDIR/model .; ln -s $PWD/model latest`,
 		`/home/ann/proj new data e-\S+ NoNewPrivs: 1 \S*nosuid.* model$`)
 	l.expect(runHere, "cat ~/.cache/a ~/.settings latest", "1 2 3")
 	l.expect("! "+runHere, "mkdir ../results", "Read-only file system")
@@ -87,7 +87,7 @@ func TestOwnPathUnderTheService(t *testing.T) {
 	l.expect("! entropy run --here --setup /home/ann/proj/bin/version -- true", "", "setup names /home/ann/proj, but")
 	l.expect(`PYTHONPATH=$PWD/bin entropy run --here --setup 'case $PYTHONPATH in /home/*) exit 1; esac' -- bin/version`, "", "new$")
 	node.Sh("cp -r /home/ann/proj /home/link; cp -r /home/ann/proj entropy-homes/*/results/..")
-	l.expect("ln -s ann/proj /home/link; cd /home/link; "+runHere+" || true", "/home/link/bin/version", "differs from the shipped file| new$")
+	l.expect("ln -s ann/proj /home/link; cd /home/link; export PWD; ! "+runHere, "/home/link/bin/version", "names /home/link, but")
 	node.Sh("chmod 700 /home/ann")
 	l.expect(runHere, "cd ~/proj; bin/version; test ! -e ../notes; cat ~/.cache/a", "new 1")
 
@@ -138,6 +138,11 @@ func TestOwnPathOfSlurmJobs(t *testing.T) {
 		entropy sbatch --wait --chdir $SLURM_SUBMIT_DIR --wrap 'cp inner other'`, "1 1$")
 
 	l.expect(runBatch, `: docker; echo $PWD "$APPTAINER_MOUNT"`, `/scratch type=bind.*/scratch","dst=/home/ann/proj"$`)
+
+	// Jobs that run together share their home, and the link in it outlasts the first of them.
+	node.Sh("cd entropy-homes/*/; mkfifo -m 666 started proceed")
+	l.expect(`entropy submit --here --id long -- bash -ec 'exec 3>>~/log; echo >~/started; read <~/proceed; ~/proj/bin/version >&3; cat ~/log'
+		`+runHere+`; entropy run -- sh -c 'echo >~/proceed'; entropy wait long; entropy logs long`, "read <~/started; echo short >>~/log", "short new")
 
 	l.service("n2", "user-account", "")
 	l.expect("OPTIONS=-N2; "+runBatch, "cd ~/proj; mkdir sub; cd sub; srun /home/ann/proj/bin/version", "new new$")

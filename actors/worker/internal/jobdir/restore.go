@@ -25,7 +25,7 @@ type Config struct {
 	Workspace workspace.Dir
 	Plan      *workspace.Plan // the layers that are already in the copy
 	Alias     string          // another path of the copy, or ""
-	OwnPath   string          // the submitter's path, if the job sees the copy there
+	OwnPaths  []string        // further paths at which only the job sees the copy
 	Placed    time.Time       // files changed after this time are the job's; see workspace.Wanted
 }
 
@@ -146,7 +146,7 @@ func (d *Copy) indexLayers() error {
 		maps.DeleteFunc(given, func(name string, _ *shipped.Entry) bool { return d.Staged.Contains(name) })
 	}
 	real, err := filepath.EvalSymlinks(d.Workspace.Scratch())
-	d.files = shipped.Copy{Names: []string{d.Workspace.Scratch(), real, cmp.Or(d.Alias, real), cmp.Or(d.OwnPath, real)}, Given: given}
+	d.files = shipped.Copy{Names: append([]string{d.Workspace.Scratch(), real, cmp.Or(d.Alias, real)}, d.OwnPaths...), Given: given}
 	return err
 }
 

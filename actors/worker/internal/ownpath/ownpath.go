@@ -66,6 +66,7 @@ type View struct {
 	makesEnvironment bool // it creates a Python environment itself, so the built one must not be in the way
 
 	linksHome bool   // Home is the job's HOME, and the worker may add links to it
+	homePath  string // the copy's path there, or ""
 	homeLinks []link // the links that the job uses there
 	caches    string // the account's cache directory, if a temporary home replaces the account's
 }
@@ -132,9 +133,15 @@ func (v *View) show(named *mentions, c *entropy.Completion) error {
 	if err != nil {
 		if v.unlinkHome(); within(v.Home, v.Temp) && !system.Shortage(err) { // no other job shares this home, so it needs no mount
 			v.linkHome(named, v.dir, v.Workspace.Scratch(), "")
+			if own := v.ownEnvironment(); !overlaps(own, v.dir) {
+				v.linkHome(named, own, v.Built, "")
+			}
 		}
 	} else if wanted && named.home == v.dir {
 		v.Home = v.dir
+	}
+	if below, ok := named.belowHome(v.dir); ok && v.linksHome && (err == nil || len(v.homeLinks) > 0) {
+		v.homePath = v.Home + "/" + below
 	}
 	return err
 }
@@ -180,6 +187,14 @@ func (v *View) Path() string {
 		return ""
 	}
 	return v.dir
+}
+
+// Paths returns the paths at which the view shows the copy.
+func (v *View) Paths() []string {
+	if v == nil {
+		return nil
+	}
+	return slices.DeleteFunc([]string{v.Path(), v.homePath}, func(path string) bool { return path == "" })
 }
 
 // Namespace returns the job's private mount namespace, or 0. A process in it must have no_new_privs.

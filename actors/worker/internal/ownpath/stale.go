@@ -20,9 +20,10 @@ import (
 )
 
 // shellPath returns the path by which the submitter's shell reached the directory through a symbolic link, or "".
-// A PWD above or below the directory is another directory, as with sbatch --chdir.
 func shellPath(spec *entropy.JobSpec) string {
-	if pwd := filepath.Clean(spec.Env["PWD"]); filepath.IsAbs(pwd) && !overlaps(pwd, dirid.Placement(spec).Dir.Path) {
+	dir, pwd := dirid.Placement(spec).Dir.Path, filepath.Clean(spec.Env["PWD"])
+	chdir := spec.Batch != nil && spec.Batch.Variables["SLURM_SUBMIT_DIR"] != dir
+	if filepath.IsAbs(pwd) && !chdir && !overlaps(pwd, dir) {
 		return pwd
 	}
 	return ""
