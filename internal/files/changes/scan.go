@@ -43,6 +43,7 @@ type Start struct {
 	Placed    time.Time              // see [collect.Wanted]
 	Continued bool                   // see [List]
 	Aliases   []string               // other paths at which the job saw the directory; "" is ignored
+	Built     string                 // the directory from which the setup copied generated files, or ""
 }
 
 // Scan lists the entries of dir that are new, written or deleted, except environments, caches and .git.
@@ -133,7 +134,7 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 		l.Entries = append(l.Entries, tree.Entry{Kind: tree.Link, Path: name, Target: target})
 	case 0:
 		info, err := d.Info()
-		if err != nil || old.Kind == tree.File && old.Size == info.Size() && start.untouched(name, info) {
+		if err != nil || start.generated(name, info) || old.Kind == tree.File && old.Size == info.Size() && start.untouched(name, info) {
 			return err
 		}
 		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the agent must not upload what the job may not read
@@ -148,6 +149,15 @@ func (l *List) add(root *os.Root, name string, d fs.DirEntry, start *Start) erro
 			SHA256: old.SHA256, Modified: info.ModTime().UnixNano()})
 	}
 	return nil
+}
+
+// generated reports whether a file, such as a compiled module, is as the setup left it. It belongs to the environment.
+func (s *Start) generated(name string, info fs.FileInfo) bool {
+	if s.Built == "" || collect.WrittenSince(info, s.Placed) {
+		return false
+	}
+	built, err := os.Lstat(filepath.Join(s.Built, name))
+	return err == nil && built.Size() == info.Size()
 }
 
 // untouched reports whether a file is still the one that the job was given. Renaming a directory puts other files at

@@ -3,6 +3,7 @@ package recipe
 import (
 	"cmp"
 	_ "embed"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -79,4 +80,11 @@ func (b *Build) ScriptFrom(dir string) string {
 		note("the project's packages now have other dependencies; installing everything again"),
 		`rm -rf "$ENTROPY_ENV_DIR" && mkdir "$ENTROPY_ENV_DIR"`, b.Install,
 	}), " && ")
+}
+
+// Reusable reports whether the environment in dir has the project's own packages, so that others can be derived from it.
+// The path of such an environment depends on what its worker has cached.
+func Reusable(dir string) bool {
+	_, err := os.Stat(path.Dir(dir) + "/reuse.py")
+	return err == nil
 }

@@ -24,7 +24,7 @@ import (
 const listFile = "/changes" // in the workspace
 
 // SaveList lists a job's changes to its project, and reports whether it may have any. Call it before the workspace is
-// unmounted. After an error there is no list, so [LoadList] fails. It fills in start.Entries.
+// unmounted. After an error there is no list, so [LoadList] fails. It fills in start.Entries and start.Built.
 func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, start *changes.Start) (bool, error) {
 	dir, err := filepath.EvalSymlinks(d.Path())
 	if err != nil {
@@ -36,7 +36,9 @@ func SaveList(d workspace.Dir, plan *workspace.Plan, as *runas.Account, start *c
 		return true, err
 	}
 	var list changes.List
-	start.Entries = given
+	if start.Entries = given; plan.Setup != nil && plan.Setup.Packages {
+		start.Built = plan.Setup.Environment.Source()
+	}
 	if err := as.Do(func() error { list = changes.Scan(dir, start); return nil }); err != nil {
 		return true, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/format/childkey"
 )
 
@@ -116,8 +117,8 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 func omitAttemptDetails(a *cli.App, spec *entropy.JobSpec) {
 	temp, attempt := a.Env("TMPDIR"), a.Env("ENTROPY_ASSIGNMENT_ID")
 	general := func(text string) string {
-		if built := a.Env("ENTROPY_ENV_DIR"); built != "" && (spec.Here != nil || a.Env("ENTROPY_PROJECT_DIR") != "") {
-			text = strings.ReplaceAll(text, built, "$ENTROPY_ENV_DIR") // with the project's packages, its path depends on the worker's cache
+		if built := a.Env("ENTROPY_ENV_DIR"); built != "" && (spec.Here != nil || recipe.Reusable(built)) {
+			text = strings.ReplaceAll(text, built, "$ENTROPY_ENV_DIR")
 		}
 		if temp != "" {
 			text = strings.ReplaceAll(text, temp, "$TMPDIR")
