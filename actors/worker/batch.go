@@ -154,7 +154,7 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entro
 		case errors.Is(err, fs.ErrNotExist):
 			return errNoDirectory
 		case errors.Is(err, fs.ErrPermission):
-			return errors.New("the job's account on the worker cannot enter that directory (see --run-as)")
+			return errors.New("jobs run under an account that cannot enter that directory")
 		case err != nil:
 			return err
 		case dir.Inode == 0: // the user chose the path explicitly
@@ -163,7 +163,7 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entro
 			return errOtherDirectory
 		}
 		if err := as.Access(dir.Path, unix.W_OK|unix.X_OK); err != nil {
-			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see --run-as)", err)
+			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see entropy worker --run-as)", err)
 		}
 		return nil
 	})

@@ -18,6 +18,7 @@ import (
 	_ "time/tzdata" // schedules need time zones, and the host may lack the database; adds 0.4 MiB
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/autostart"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
@@ -38,7 +39,7 @@ func main() {
 		},
 	}
 	ctx, stop, take := untilSignal(context.Background())
-	a.TakeSignals = take
+	a.TakeSignals, a.Resume = take, sync.OnceValue(func() error { return autostart.Resume(ctx, a) })
 	args := asSlurm(os.Args[0], os.Args[1:])
 	code := a.Run(ctx, rootFor(a, args), args)
 	stop()

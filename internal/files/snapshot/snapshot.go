@@ -43,7 +43,8 @@ type Options struct {
 	Omit map[string]bool
 	// Fetched lists the files that came from earlier jobs, for a warning if they are ignored.
 	Fetched []string
-	// ShipKnown includes the files that Git tracks or that were fetched, even if Git's rules ignore them.
+	// ShipKnown includes the files that Git tracks or that were fetched, even if Git's rules ignore them. It also
+	// includes ignored directories as empty ones.
 	ShipKnown bool
 
 	limit int // overrides the maximum number of entries, for tests
@@ -59,6 +60,7 @@ type Snapshot struct {
 	// FirstIgnored names the first few ignored paths.
 	FirstIgnored []string
 
+	omissions
 	timed    bool   // the tree has modification times
 	git      string // see [entropy.Tree.Git]
 	manifest tree.Manifest

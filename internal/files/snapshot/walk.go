@@ -21,7 +21,6 @@ import (
 // walker lists a directory. It opens only the files that decide what is ignored, .gitmodules, and possible Git LFS pointers.
 type walker struct {
 	*Snapshot
-	omissions
 	ctx     context.Context
 	options Options
 	project bool   // false for an input directory, from which nothing is excluded
@@ -71,6 +70,7 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	local, name := at.local+string(filepath.Separator)+d.Name(), at.path+d.Name()
 	isLink := d.Type()&fs.ModeSymlink != 0
 	if w.project && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
+		w.addEmptied(at, d)
 		return nil
 	}
 	switch {
@@ -130,11 +130,17 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 		w.hidden = append(w.hidden, name)
 		return true
 	}
-	if dir && (exists(filepath.Join(local, "pyvenv.cfg")) || exists(filepath.Join(local, "conda-meta"))) {
-		w.notef("%s is not shipped: an installed environment works only where it was built; use a setup to build it on the workers", name)
+	if dir && isEnvironment(local) {
+		if !w.options.ShipKnown { // --here looks for a recipe, and reports the outcome
+			w.notef("%s is not shipped: an installed environment works only where it was built; use a setup to build it on the workers", name)
+		}
 		return true
 	}
 	return false
+}
+
+func isEnvironment(dir string) bool {
+	return exists(filepath.Join(dir, "pyvenv.cfg")) || exists(filepath.Join(dir, "conda-meta"))
 }
 
 func exists(name string) bool {

@@ -54,9 +54,9 @@ func Find(c Command) *Environment {
 			return python(dir, installed(dir))
 		}
 	}
-	switch modules := filepath.Join(c.Dir, "node_modules"); {
-	case runsUV().MatchString(text) && exists(c.Dir, "pyproject.toml"):
-		return &Environment{Path: filepath.Join(c.Dir, ".venv"), Recipes: []string{"uv.lock", "pyproject.toml"}}
+	switch modules, project := filepath.Join(c.Dir, "node_modules"), uvProject(c.Dir); {
+	case runsUV().MatchString(text) && project != "":
+		return &Environment{Path: filepath.Join(project, ".venv"), Needed: project != c.Dir, Recipes: []string{"uv.lock", "pyproject.toml"}}
 	case runsNode().MatchString(text) && !runsPython().MatchString(text) && exists(modules):
 		return &Environment{Path: modules, Recipes: []string{"package-lock.json", "package.json"}}
 	}
@@ -69,6 +69,16 @@ func Find(c Command) *Environment {
 		return nil
 	}
 	return python(active, needed)
+}
+
+// uvProject returns the directory of the project that uv finds from dir, or "".
+func uvProject(dir string) string {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if exists(dir, "pyproject.toml") {
+			return dir
+		}
+	}
+	return ""
 }
 
 func python(dir string, needed bool) *Environment {

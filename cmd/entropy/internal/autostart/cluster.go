@@ -27,14 +27,24 @@ import (
 // flags keep the cluster off the network and off the default ports, and run its jobs under the user's own account.
 const flags = "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --no-gossip --no-discovery --run-as worker --log-level warn"
 
-// Cluster starts a private cluster if the account has never had a cluster, and starts it again if it has stopped.
-// It does nothing if another cluster is configured, even an unreachable one.
+// markerFile holds the URL of the last automatic start. Another URL in the data directory shows that the user has since
+// started the cluster with flags of their own.
+const markerFile = connect.AutostartDir + "/url"
+
+// Resume starts the account's private cluster again, if it has one that has stopped.
+func Resume(ctx context.Context, a *cli.App) error {
+	if read(filepath.Join(a.DataDir(), markerFile)) == "" {
+		return nil
+	}
+	return Cluster(ctx, a)
+}
+
+// Cluster is like [Resume], but also creates a private cluster if the account has never had a cluster.
+// Both do nothing if another cluster is configured, even an unreachable one.
 func Cluster(ctx context.Context, a *cli.App) error {
 	data := a.DataDir()
-	// The marker holds the URL of the last automatic start. Another URL in the data directory
-	// shows that the user has since started the cluster with flags of their own.
-	marker := filepath.Join(data, connect.AutostartDir, "url")
-	if configured(a.Finder()) || used(data) && !exists(marker) || hasService(a.Finder()) {
+	marker := filepath.Join(data, markerFile)
+	if configured(a.Finder()) || (used(data) || hasService(a.Finder())) && !exists(marker) {
 		return nil
 	}
 	lock, err := openLocked(marker)
@@ -43,7 +53,7 @@ func Cluster(ctx context.Context, a *cli.App) error {
 	}
 	defer lock.Close()
 	published := filepath.Join(data, connect.URLFile)
-	if url := read(published); url != "" && (url != read(marker) || !refuses(ctx, url)) {
+	if url := read(published); url != "" && (url != read(marker) || !refuses(ctx, url)) || hasService(a.Finder()) {
 		return nil
 	}
 	pid, err := start(data)

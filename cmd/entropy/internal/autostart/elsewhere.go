@@ -10,3 +10,6 @@ import (
 
 // Cluster does nothing, because this build has no control plane.
 func Cluster(context.Context, *cli.App) error { return nil }
+
+// Resume does nothing either.
+func Resume(context.Context, *cli.App) error { return nil }

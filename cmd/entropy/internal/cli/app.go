@@ -29,6 +29,9 @@ type App struct {
 	// channel and no longer cancel the command's context.
 	TakeSignals func() <-chan os.Signal
 
+	// Resume starts a stopped private cluster before a command connects. It may be nil.
+	Resume func() error
+
 	Global GlobalFlags // set when the command line is parsed
 
 	failure int  // exit code from the command's FailsWith annotation; if 0, the code depends on the error

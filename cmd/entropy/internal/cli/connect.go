@@ -13,9 +13,18 @@ func (a *App) Finder() *connect.Finder {
 // DataDir returns the default data directory.
 func (a *App) DataDir() string { return a.Finder().DataDir() }
 
+func (a *App) clientConfig() (entropy.ClientConfig, error) {
+	if a.Resume != nil {
+		if err := a.Resume(); err != nil {
+			return entropy.ClientConfig{}, err
+		}
+	}
+	return a.Finder().Client()
+}
+
 // Connect returns a client of the control plane.
 func (a *App) Connect() (Client, error) {
-	conf, err := a.Finder().Client()
+	conf, err := a.clientConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -25,7 +34,7 @@ func (a *App) Connect() (Client, error) {
 // ConnectHTTP is like Connect, for commands that use the connection itself and so cannot run
 // against a fake.
 func (a *App) ConnectHTTP() (*entropy.Client, error) {
-	conf, err := a.Finder().Client()
+	conf, err := a.clientConfig()
 	if err != nil {
 		return nil, err
 	}

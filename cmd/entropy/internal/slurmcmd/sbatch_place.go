@@ -105,15 +105,21 @@ func (b *batchJob) identify(chosen string) error {
 	return nil
 }
 
-// locateEnvironment makes a shipped job find its built environment where the script looks for the user's own.
+// locateEnvironment makes a shipped job find its built environment where the script looks for the user's own. It warns
+// if there is no setup to build one.
 func (b *batchJob) locateEnvironment() {
 	spec := &b.sub.Spec
-	if spec.Project == nil || spec.Setup == nil {
+	if spec.Project == nil {
 		return
 	}
 	variables := submit.Overlay(map[string]string{"HOME": b.a.Env("HOME")}, spec.Env)
-	if env := activeenv.Find(activeenv.Command{Dir: b.dir, Argv: spec.Command, Env: variables, Script: string(b.text)}); env != nil {
+	switch env := activeenv.Find(activeenv.Command{Dir: b.dir, Argv: spec.Command, Env: variables, Script: string(b.text)}); {
+	case env == nil || filepath.Base(env.Path) == "node_modules":
+	case spec.Setup != nil:
 		spec.Setup.Path = submit.WorkerPath(env.Path)
+	case env.Needed:
+		b.inform("warning: the environment %s is not shipped; unless the workers have it, add a line such as: #ENTROPY --setup requirements.txt",
+			cli.Printable(env.Path))
 	}
 }
 

@@ -175,13 +175,22 @@ func (h *hereJob) checkArguments() error {
 		case err != nil || !info.Mode().IsRegular() || i == 0 && !strings.Contains(word, "/"):
 		case h.spec.Setup != nil && (PathBelow(h.spec.Setup.Path, file) != "" || strings.HasPrefix(name, "node_modules/")):
 		case name == "" && filepath.IsAbs(word), name != "" && h.project.has(name):
+		case slices.ContainsFunc(h.flags.input, func(input string) bool { return PathBelow(input, file) != "" }):
 		case name == "":
-			h.Inform("warning: %s is outside the directory, so it is not shipped", cli.Printable(word))
+			h.Inform("warning: %s is outside the directory, so it is not shipped; run the command from a directory that contains it", cli.Printable(word))
 		case i == 0 && len(h.spec.After) == 0:
-			return h.project.checkExcluded(name)
+			return cli.Usagef("the job needs %s, which is not shipped%s", name, h.howToShip(name))
 		default:
-			h.Inform("warning: %s is not shipped; if the job reads it, include it with a line that starts with ! in .entropyignore", cli.Printable(name))
+			h.Inform("warning: %s is not shipped%s", cli.Printable(name), cli.Printable(h.howToShip(name)))
 		}
 	}
 	return nil
+}
+
+func (h *hereJob) howToShip(name string) string {
+	lines := h.project[0].dir.LinesToShip(name)
+	if lines == nil {
+		return ""
+	}
+	return `; to ship it, run: printf '%s\n' '' ` + cli.ShellWords(lines) + " >> .entropyignore"
 }

@@ -3,6 +3,7 @@ package submit
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -24,6 +25,10 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 		case spec.Setup != nil:
 			h.SetupForCopy = true
 			h.Inform("workers build %s from %s; --setup chooses another recipe", cli.Printable(env.Path), spec.Setup.Command)
+		case h.projectAbove(env) != "" && env.Needed:
+			top := h.projectAbove(env)
+			return fmt.Errorf("the job needs the environment %s, and %w, but %s has one; only the current directory is shipped, "+
+				"so run the command there, as in: -- env -C %s", env.Path, errNoRecipe, top, cli.ShellWords(append([]string{PathBelow(top, h.Local)}, spec.Command...)))
 		case env.Needed:
 			return fmt.Errorf("the job needs the environment %s, which cannot be shipped, and %w; "+
 				"add --setup FILE with a requirements or conda file, or --setup= to use the workers' software", env.Path, errNoRecipe)
@@ -36,6 +41,18 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 		spec.Setup.Path = WorkerPath(env.Path)
 	}
 	return nil
+}
+
+// projectAbove returns the nearest ancestor of the directory that has a recipe for env, or "".
+func (h *hereJob) projectAbove(env *activeenv.Environment) string {
+	for dir := filepath.Dir(h.Local); dir != filepath.Dir(dir) && dir != h.App.Env("HOME"); dir = filepath.Dir(dir) {
+		for _, name := range env.Recipes {
+			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+				return dir
+			}
+		}
+	}
+	return ""
 }
 
 // recipeFor returns the setup that builds env from the project's files, or nil.
