@@ -65,6 +65,11 @@ def _name(job: Job) -> str:
     return f"{member['number']}_{member.get('index', 0)}" if member.get("number") else str(job.number or job.id)
 
 
+def _member(job: Job, e: _Entry) -> str:
+    member = job.info["spec"].get("array")
+    return f" (member {member.get('index', 0)})" if member and e.writer == _name(job) else ""
+
+
 def _link_version(target: str) -> str:
     return "l" + hashlib.sha256(os.fsencode(target)).hexdigest()
 
@@ -204,8 +209,6 @@ class _Listing:
             await_files(self.client, job)
         except Conflict as problem:
             self.missing.append(str(problem))
-        if job.state != "succeeded":
-            log.warning("job %s did not succeed, so its files may be incomplete", job.id)
         writer: dict[str, int] = {}
         for attempt in reversed(_current(job)):
             deliveries = attempt.get("deliveries") or []
@@ -284,11 +287,43 @@ class _Fetch:
         self.times: dict[int, int] = {}  # the local modification time for each one in the job
         self.record = Path(_cache_directory()).with_name("changes") / hashlib.sha256(os.fsencode(self.root)).hexdigest()
         self.fetched: dict[str, _Fetched] = {}  # by path
+        self.aside: dict[tuple[str, str], _Fetched] = {}  # versions that went to a job's folder, by their own path and version
+        self.submissions: dict[str, int] = {}  # when each --here job was submitted, by this host's clock
+        self.sent = 0  # that time for the fetched job, if it is known
+        self.shipped: set[str] = set()
         self.added: list[str] = []
         for line in self.record.read_bytes().decode(errors="replace").split("\n") if os.access(self.record, os.R_OK) else ():
             fields = line.split(" ", 5)
             if len(fields) == 6 and fields[1].isdigit():
-                self.fetched[fields[5]] = _Fetched(fields[0], int(fields[1]), fields[2], fields[3], fields[4] == "true")
+                self.remember(fields[5], _Fetched(fields[0], int(fields[1]), fields[2], fields[3], fields[4] == "true"))
+            elif len(fields) == 3 and fields[0] == "submitted" and fields[2].isdigit():
+                self.submissions[fields[1]] = int(fields[2])
+
+    def remember(self, path: str, f: _Fetched) -> None:
+        if _FOLDER.match(path):
+            self.aside[path.partition("/")[2], f.version] = f
+        else:
+            self.fetched[path] = f
+
+    def add(self, path: str, f: _Fetched) -> None:
+        old = self.aside.get((path.partition("/")[2], f.version)) if _FOLDER.match(path) else self.fetched.get(path)
+        if not old or old.version != f.version or old.ended < f.ended:
+            self.remember(path, f)
+            self.added.append(f"{f.version} {f.ended} {f.owner} {f.source} {json.dumps(f.failed)} {path}\n")
+
+    def load_submission(self, whole: Job, stored: Job) -> None:
+        """Finds out when a job was submitted from this directory, and which paths it shipped."""
+        spec = whole.info["spec"]
+        ids = (whole.id, (spec.get("array") or {}).get("of"), spec.get("retry_of"))
+        self.sent = next((self.submissions[name] for name in ids if name in self.submissions), 0)
+        if self.sent:
+            self.shipped = {e.path for e in _parse(self.listing.text(stored, stored.info["spec"]["project"]["tree"]))[0]}
+
+    def left_over(self, name: str, local: str) -> bool:
+        """Reports whether a file was neither shipped nor fetched, and is older than the submission, like a local run's output."""
+        if local in (_ABSENT, _DIRECTORY, _UNTOUCHABLE) or name in self.fetched or name in self.shipped or _FOLDER.match(name):
+            return False
+        return self.sent > 0 and (self.root / name).lstat().st_mtime_ns // 10**6 < self.sent
 
     def save_record(self) -> None:
         try:
@@ -316,8 +351,11 @@ class _Fetch:
     def choose(self, job: Job, e: _Entry) -> tuple[str, str]:
         """Returns the path at which an entry belongs, and the version that is there."""
         local, last = self.version(e.path), self.fetched.get(e.path, _Fetched())
+        if last.version != local and (e.path, local) in self.aside:  # the user has adopted that version
+            last = self.aside[e.path, local]
+            self.add(e.path, last)
         submitted = _milliseconds(job.info["created_at"]) if job.info["spec"].get("retry_of") else self.submitted
-        unedited = local[:16] in e.replaces
+        unedited = local[:16] in e.replaces or self.left_over(e.path, local)
         if last.version == local:
             unedited = last.ended <= e.ended and (last.ended <= submitted or (unedited and bool(_here(job))))
         if local in (_ABSENT, e.version) or unedited:
@@ -343,7 +381,7 @@ class _Fetch:
     def keep_replaced(self, e: _Entry, local: str) -> None:
         """Keeps the version that an entry replaces recoverable, unless it is the user's and a successful job rewrote it."""
         last = self.fetched.get(e.path, _Fetched())
-        if last.version != local and not e.failed:
+        if last.version != local and not e.failed and local[:16] in e.replaces:
             return
         if last.version == local and last.source and local[:16] in e.replaces and (last.failed or not e.failed):
             command = self.listing.recovery(e.path, last)
@@ -355,12 +393,10 @@ class _Fetch:
         self.moved.append(path)
 
     def note(self, job: Job, e: _Entry, path: str) -> None:
-        old = self.fetched.get(path, _Fetched())
         if path != e.path:
-            log.warning("you or another job changed %r, so it was kept; this job's version is %r", e.path, path)
-        elif (old.version != e.version or old.ended < e.ended) and not _FOLDER.match(path):
-            self.fetched[path] = _Fetched(e.version, e.ended, "job-" + e.writer, job.id, e.failed)
-            self.added.append(f"{e.version} {e.ended} job-{e.writer} {job.id} {json.dumps(e.failed)} {path}\n")
+            text = "you or another job changed %r, so it was kept; to adopt this job's version, move or copy %r%s over it"
+            log.warning(text, e.path, path, _member(job, e))
+        self.add(path, _Fetched(e.version, e.ended, "job-" + e.writer, job.id, e.failed))
 
     def make_executable(self, e: _Entry, path: str) -> None:
         """Applies the executable bit to a file that has the entry's content, but only once, because the user may undo it."""
@@ -410,7 +446,7 @@ class _Fetch:
             if e.mode and local not in (e.version, _ABSENT, _UNTOUCHABLE) and (e.path, local[:16]) not in known:
                 limit, edited = min((limit, edited), ((self.root / e.path).lstat().st_mtime_ns, e.path))
         if edited:
-            log.info("%r has changed since the job was submitted, so the fetched files are dated before that change", edited)
+            log.info("the job ran without your latest edit of %r", edited)
         self.times = {at: limit - 1000 * n for n, at in enumerate(sorted({e.modified for _, e in changes}, reverse=True), 1)}
 
     def undone(self, job: Job, e: _Entry) -> bool:
@@ -486,15 +522,22 @@ def fetch(client: Client, whole: Job, jobs: Sequence[Job], directory: str | os.P
     for text in list(listing.conflicts)[:8]:
         log.warning("%s", text)
     changes = listing.changes()
+    failed = (e.writer + _member(job, e) for job, e in changes if e.failed and e.writer == _name(job) and (e.mode or e.target))
+    _warn("job %s did not succeed, so its files may be incomplete", list(dict.fromkeys(failed)))
     if changes:
         target = _own_directory(client, whole) if directory is None else Path(directory)
         run = _Fetch(listing, target, _milliseconds(info["created_at"]))
         try:
+            run.load_submission(whole, changes[0][0])
             run.apply(changes)
+            if not listing.missing and whole.id in run.submissions:
+                run.added.append(f"settled {whole.id}\n")
+            if not listing.missing and not run.written:
+                log.info("job %s has nothing new to fetch", whole.id)
         finally:
             run.save_record()
             _warn("moved earlier versions to %s", run.moved)
-            _warn("the replaced results are still stored: %s", list(run.recoverable))
+            _warn("previous results: %s", list(run.recoverable))
         written = [target / path for path in run.written]
     elif _ran_in_place(whole) or any(_ran_in_place(job) for job in jobs if "spec" in job.info):
         log.warning("job %s ran in %s itself, so there is nothing to fetch", whole.id, _here(whole))

@@ -82,6 +82,17 @@ class TestProjects(unittest.TestCase):
         kept = {path.relative_to(self.project).as_posix(): path.read_text() for path in self.project.glob("job-*/[!.]*")}
         self.assertEqual(kept, {f"job-{better.number}.files/model": "better", f"job-{crashed.number}.before.files/notes": "mine"})
 
+        self.write({".gitignore": "out\n", "out/old": "local"})
+        with mock.patch.dict(lab.environment, XDG_CACHE_HOME=os.environ["XDG_CACHE_HOME"]), self.assertLogs("entropy_fabric", "WARNING"):
+            job = here("mkdir out; printf job | tee out/old out/new", "--project", ".")
+            self.write({"out/new": "mine"})
+            aside = self.project / f"job-{job.number}.files/out/new"
+            self.assertEqual(sorted(job.fetch()), [aside, self.project / "out/old"])
+            self.assertEqual((self.project / f"job-{job.number}.before.files/out/old").read_text(), "local")
+            aside.replace(self.project / "out/new")
+            here("printf 2 >>out/new", "--project", ".").fetch()
+        self.assertEqual((self.project / "out/new").read_text(), "job2")
+
     def test_fetch_reports_a_job_without_changes(self) -> None:
         self.write({"code": "unchanged"})
         job = client.submit(["true"], project=self.project).wait(PATIENCE)

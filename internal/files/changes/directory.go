@@ -45,7 +45,10 @@ type Directory struct {
 	submitted int64                                                    // when the fetched job was submitted, in Unix milliseconds
 	recovery  func(ctx context.Context, name string, f fetched) string // see recovery.command
 
-	written, replaced, moved, saved, recoverable, aside []string
+	sent    int64           // like submitted, but by this host's clock; 0 if unknown
+	shipped map[string]bool // the paths in the job's project, if sent is known
+
+	written, replaced, rewritten, moved, saved, recoverable, aside []string
 }
 
 // OpenDirectory opens a directory, which it creates if necessary.
@@ -57,6 +60,10 @@ func OpenDirectory(dir string) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
+	return openExisting(dir)
+}
+
+func openExisting(dir string) (*Directory, error) {
 	root, err := os.OpenRoot(dir)
 	return &Directory{root: root, record: readRecord(dir), dirs: map[string]bool{}}, err
 }
@@ -102,12 +109,12 @@ func (d *Directory) version(ctx context.Context, name string) string {
 	return untouchable
 }
 
-// unedited reports whether a change may replace the local version: the job started from that version, or it is the
-// result of a job that had ended before this one was submitted.
+// unedited reports whether a change may replace the local version: the job started from that version, it is left over,
+// or it is the result of a job that had ended before this one was submitted.
 func (d *Directory) unedited(c *change, local string) bool {
 	f, submitted := d.record.latest[c.Path], d.submitted
 	if f.version != local {
-		return c.startedFrom(local)
+		return c.startedFrom(local) || local != untouchable && d.leftOver(c.Path)
 	}
 	if c.from.Spec.RetryOf != "" {
 		submitted = max(submitted, c.from.CreatedAt.UnixMilli())
@@ -126,7 +133,8 @@ const maxAsides = 100
 
 // choose returns the folder in which a change belongs, which is "" unless it conflicts, and the version that is there.
 func (d *Directory) choose(ctx context.Context, c *change) (folder, local string, _ error) {
-	if local = d.version(ctx, c.Path); local == absent || local == versionOf(&c.Entry) || d.unedited(c, local) {
+	local = d.version(ctx, c.Path)
+	if d.record.adopt(c.Path, local); local == absent || local == versionOf(&c.Entry) || d.unedited(c, local) {
 		return "", local, nil
 	}
 	return d.chooseAside(ctx, "job-"+c.Job(), c.Path, versionOf(&c.Entry))
@@ -171,10 +179,9 @@ func (d *Directory) makeExecutable(name string) {
 
 func (d *Directory) note(c *change, folder string) {
 	if folder != "" {
-		d.aside = append(d.aside, path.Join(folder, c.Path))
-	} else if folderOf(c.Path) == "" {
-		d.record.add(c.Path, fetched{versionOf(&c.Entry), c.At.UnixMilli(), "job-" + c.Job(), c.from.ID, c.Failed})
+		d.aside = append(d.aside, path.Join(folder, c.Path)+c.member())
 	}
+	d.record.add(path.Join(folder, c.Path), fetched{versionOf(&c.Entry), c.At.UnixMilli(), "job-" + c.Job(), c.from.ID, c.Failed})
 }
 
 // place moves a complete temporary file to where its change belongs. It looks at the local file only now, because the
@@ -206,7 +213,8 @@ func (d *Directory) place(ctx context.Context, c *change, temporary string) erro
 func (d *Directory) keepReplaced(ctx context.Context, c *change, local string) error {
 	f := d.record.latest[c.Path]
 	switch {
-	case f.version != local && !c.Failed:
+	case f.version != local && !c.Failed && c.startedFrom(local):
+		d.rewritten = append(d.rewritten, c.Path)
 		return nil
 	case f.version != local:
 		return d.moveAside(ctx, "job-"+c.Job()+".before", c.Path, local, &d.saved)

@@ -19,12 +19,15 @@ type Observer struct {
 	Notef func(format string, args ...any)
 	// Begin, unless nil, gets the size of the download. It returns a function that is called with each part that arrives.
 	Begin func(files int, bytes int64) func(files, bytes int64)
+	// Brief is for a fetch that the user did not type. It lists as replaced only the files that no other message covers.
+	Brief bool
 }
 
 // fetcher plans and runs one [Fetch].
 type fetcher struct {
 	*listing
 	dir       *Directory
+	project   *tree.Manifest // see loadProject
 	downloads []download
 
 	refused []string // entries that are not allowed
@@ -83,6 +86,12 @@ func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) (written 
 		return nil, err
 	}
 	f.dir.submitted, f.dir.recovery = j.CreatedAt.UnixMilli(), (&recovery{remote: newRemote(f.service)}).command
+	if sent := f.dir.record.submittedAt(j); sent != 0 && f.loadProject(ctx) == nil { // chooseTimes reports an error
+		f.dir.sent, f.dir.shipped = sent, map[string]bool{}
+		for i := range f.project.Entries {
+			f.dir.shipped[f.project.Entries[i].Path] = true
+		}
+	}
 	needed, err := f.plan(ctx, j.Spec.Here != nil && sameFile(dir, j.Spec.Here.Dir.Path))
 	if err == nil && len(needed) > 0 {
 		err = f.chooseTimes(ctx, needed)
@@ -91,8 +100,22 @@ func (f *fetcher) run(ctx context.Context, j *entropy.Job, dir string) (written 
 		f.downloads = group(needed)
 		err = f.downloadAll(ctx)
 	}
+	if err = cmp.Or(err, f.missing); err == nil {
+		f.dir.record.settle(j.ID)
+		if !f.Brief && len(f.dir.written)+len(f.undone)+len(f.refused) == 0 {
+			f.Notef("nothing new to fetch: you have all the files of job %s", shipped.Name(j))
+		}
+	}
 	f.summarize()
-	return f.dir.written, cmp.Or(err, f.missing)
+	return f.dir.written, err
+}
+
+// loadProject reads the list of the shipped files, once.
+func (f *fetcher) loadProject(ctx context.Context) (err error) {
+	if f.project == nil {
+		f.project, err = f.manifest(ctx, f.stored.ID, f.stored.Spec.Project.SHA256)
+	}
+	return err
 }
 
 // OwnDirectory returns the directory of a --here job if it is the current one, as ".", or exists on this host and was
@@ -153,13 +176,12 @@ func (f *fetcher) plan(ctx context.Context, keepUndone bool) (needed []*change, 
 // chooseTimes sets the modification times of the needed files by this host's clock, in the order that they had in the job.
 // They end now, or before the first edit that the job did not see, so that make rebuilds what depends on that edit.
 func (f *fetcher) chooseTimes(ctx context.Context, needed []*change) error {
-	project, err := f.manifest(ctx, f.stored.ID, f.stored.Spec.Project.SHA256)
-	if err != nil {
+	if err := f.loadProject(ctx); err != nil {
 		return err
 	}
 	limit, edited := time.Now(), ""
-	for i := range project.Entries {
-		e := &project.Entries[i]
+	for i := range f.project.Entries {
+		e := &f.project.Entries[i]
 		if e.Kind != tree.File {
 			continue
 		}
@@ -172,7 +194,7 @@ func (f *fetcher) chooseTimes(ctx context.Context, needed []*change) error {
 		}
 	}
 	if edited != "" {
-		f.Notef("%s has changed since the job was submitted, so the fetched files are dated before that change", edited)
+		f.Notef("the job ran without your latest edit of %s", edited)
 	}
 	newestFirst := slices.SortedFunc(slices.Values(needed), func(a, b *change) int { return cmp.Compare(b.Modified, a.Modified) })
 	for i, c := range newestFirst {
@@ -199,12 +221,17 @@ func (f *fetcher) summarize() {
 	}
 	list("warning: job %s did not succeed, so its files may be incomplete", f.failed)
 	list("job %s had several attempts; each file is from the last one that wrote it", f.repeated)
-	list("replaced %s", f.dir.replaced)
+	if f.Brief {
+		list("replaced %s", f.dir.rewritten)
+	} else {
+		list("replaced %s", f.dir.replaced)
+	}
 	list("moved earlier results to %s", f.dir.moved)
-	list("the replaced results are still stored: %s", f.dir.recoverable)
+	list("previous results: %s", f.dir.recoverable)
 	list("kept your earlier versions as %s", f.dir.saved)
 	list("changed or deleted since an earlier fetch, and not fetched again: %s; to get a file back, fetch the job that wrote it", f.undone)
 	list("warning: the job deleted or renamed %s; a fetch deletes nothing, so remove your copies before another job uses them", f.deleted)
-	list("warning: files that you or another job changed were kept; this job's versions are %s", f.dir.aside)
+	list("warning: files that you or another job changed were kept; this job's versions are %s; "+
+		"to adopt one, move or copy it over your file", f.dir.aside)
 	list("warning: skipped what leads into .git or outside the directory: %s", f.refused)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // change is one entry that a job wrote or inherited.
@@ -22,6 +23,14 @@ type change struct {
 // startedFrom reports whether the change was derived from a version.
 func (c *change) startedFrom(version string) bool {
 	return slices.Contains(c.Replaces, fmt.Sprintf("%.16s", version))
+}
+
+// member names the array member that wrote the change, for use after a path. It returns "" for other jobs.
+func (c *change) member() string {
+	if m := c.from.Spec.Array; m != nil && c.Job() == shipped.Name(c.from) {
+		return fmt.Sprintf(" (member %d)", m.Index)
+	}
+	return ""
 }
 
 // listing collects the changes of the jobs in one fetch.
@@ -111,10 +120,7 @@ func (l *listing) addJob(ctx context.Context, j *entropy.Job) error {
 	if l.lack(cmp.Or(j.CheckFiles(), CheckArrived(j))); j.FilesDeletedAt != nil {
 		return nil
 	}
-	if j.State != entropy.Succeeded {
-		l.failed = append(l.failed, shipped.Name(j))
-	}
-	attempts := current(j)
+	attempts, own, inherited := current(j), len(l.own), len(l.inherited)
 	if t := j.LastAttempt(); j.Spec.Here == nil && t != nil && len(j.Deliveries()) > len(t.Deliveries) {
 		if l.repeated = append(l.repeated, shipped.Name(j)); j.Attempt > len(attempts) {
 			l.Notef("warning: job %s keeps only the changes of its last %d attempts", shipped.Name(j), len(attempts))
@@ -123,6 +129,14 @@ func (l *listing) addJob(ctx context.Context, j *entropy.Job) error {
 	writer := map[string]int{} // the last attempt that wrote each path
 	for i := len(attempts) - 1; i >= 0 && err == nil; i-- {
 		err = l.addAttempt(ctx, j, &attempts[i], writer)
+	}
+	wrote := func(c *change) bool {
+		return c.Job() == shipped.Name(j) && c.Kind != tree.Dir && c.Kind != shipped.Gone
+	}
+	if files := slices.Concat(l.own[own:], l.inherited[inherited:]); j.State != entropy.Succeeded {
+		if i := slices.IndexFunc(files, wrote); i >= 0 {
+			l.failed = append(l.failed, shipped.Name(j)+files[i].member())
+		}
 	}
 	if saved, _ := shipped.LastSaved(j); err == nil && j.Spec.Here != nil && saved == nil {
 		return l.addPredecessors(ctx, j)

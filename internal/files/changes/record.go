@@ -2,6 +2,7 @@ package changes
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -20,10 +21,17 @@ import (
 // record remembers which version of each path was last fetched into a directory. It is an append-only file in the user's
 // cache, with lines of the form "VERSION MILLISECONDS OWNER FROM FAILED PATH", which batch fetches and the Python client
 // share. Without it, a fetch takes earlier results for the user's edits, and keeps them.
+//
+// The lines "submitted ID MILLISECONDS" and "settled ID" track the directory's --here jobs.
 type record struct {
 	file   string
 	latest map[string]fetched
+	aside  map[[2]string]fetched // versions that went to a job's folder, by their own path and version
 	added  []byte
+
+	jobs      []entropy.JobID         // in order of submission
+	submitted map[entropy.JobID]int64 // in Unix milliseconds, by this host's clock
+	settled   map[entropy.JobID]bool  // needs no reminder to fetch it
 }
 
 type fetched struct {
@@ -36,19 +44,62 @@ type fetched struct {
 
 // readRecord loads the record of a directory, whose path must be absolute and free of links.
 func readRecord(dir string) *record {
-	r := &record{latest: map[string]fetched{}}
+	r := &record{latest: map[string]fetched{}, aside: map[[2]string]fetched{}, submitted: map[entropy.JobID]int64{}, settled: map[entropy.JobID]bool{}}
 	if cache, err := os.UserCacheDir(); err == nil {
 		r.file = filepath.Join(cache, "entropy", "changes", tree.Sum([]byte(dir)))
 	}
 	text, _ := os.ReadFile(r.file) // save reports an unusable file
 	for line := range strings.SplitSeq(string(text), "\n") {
-		if fields := strings.SplitN(line, " ", 6); len(fields) == 6 {
-			if ended, err := strconv.ParseInt(fields[1], 10, 64); err == nil {
-				r.latest[fields[5]] = fetched{fields[0], ended, fields[2], entropy.JobID(fields[3]), fields[4] == "true"}
-			}
-		}
+		r.apply(line)
 	}
 	return r
+}
+
+func (r *record) apply(line string) {
+	switch fields := strings.SplitN(line, " ", 6); {
+	case len(fields) == 2 && fields[0] == "settled":
+		r.settled[entropy.JobID(fields[1])] = true
+	case len(fields) == 3 && fields[0] == "submitted":
+		id := entropy.JobID(fields[1])
+		r.jobs = append(r.jobs, id)
+		r.submitted[id], _ = strconv.ParseInt(fields[2], 10, 64) // 0 means unknown
+	case len(fields) == 6:
+		ended, err := strconv.ParseInt(fields[1], 10, 64)
+		if err != nil {
+			return
+		}
+		f := fetched{fields[0], ended, fields[2], entropy.JobID(fields[3]), fields[4] == "true"}
+		if folder := folderOf(fields[5]); folder != "" {
+			r.aside[[2]string{fields[5][len(folder)+1:], f.version}] = f
+		} else {
+			r.latest[fields[5]] = f
+		}
+	}
+}
+
+func (r *record) appendf(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	r.apply(line)
+	r.added = append(append(r.added, line...), '\n')
+}
+
+func (r *record) submit(id entropy.JobID, at int64) {
+	if r.submitted[id] == 0 {
+		r.appendf("submitted %s %d", id, at)
+	}
+}
+
+func (r *record) settle(id entropy.JobID) {
+	if r.submitted[id] != 0 && !r.settled[id] {
+		r.appendf("settled %s", id)
+	}
+}
+
+// adopt counts a local file as fetched if it has a version that was set aside.
+func (r *record) adopt(name, local string) {
+	if f, ok := r.aside[[2]string{name, local}]; ok && r.latest[name].version != local {
+		r.add(name, f)
+	}
 }
 
 // Fetched returns the paths of the results that were fetched into dir, and the names of the folders with files that were set aside.
@@ -62,7 +113,17 @@ func Fetched(dir string) (results []string, folders map[string]bool) {
 			folders[filepath.Dir(name)] = true
 		}
 	}
-	latest := readRecord(dir).latest
+	d, err := openExisting(dir)
+	if err != nil {
+		return nil, folders
+	}
+	latest := d.record.latest
+	for key := range d.record.aside {
+		if _, known := latest[key[0]]; !known {
+			d.record.adopt(key[0], d.version(context.Background(), key[0]))
+		}
+	}
+	_ = d.Close() // a fetch warns of an unusable record
 	maps.DeleteFunc(latest, func(name string, _ fetched) bool { return !IsResult(name) })
 	return slices.Sorted(maps.Keys(latest)), folders
 }
@@ -74,8 +135,12 @@ func IsResult(name string) bool {
 }
 
 func (r *record) add(name string, f fetched) {
-	if old := r.latest[name]; old.version != f.version || old.ended < f.ended {
-		r.latest[name], r.added = f, fmt.Appendf(r.added, "%s %d %s %s %t %s\n", f.version, f.ended, f.owner, f.from, f.failed, name)
+	old := r.latest[name]
+	if folder := folderOf(name); folder != "" {
+		old = r.aside[[2]string{name[len(folder)+1:], f.version}]
+	}
+	if old.version != f.version || old.ended < f.ended {
+		r.appendf("%s %d %s %s %t %s", f.version, f.ended, f.owner, f.from, f.failed, name)
 	}
 }
 

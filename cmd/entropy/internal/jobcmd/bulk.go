@@ -140,6 +140,7 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 				}
 			}
 		}
+		noteRetriedCopies(ctx, a, service, r, reply.Items)
 		r.Filter.Cursor = reply.Next
 	}
 	if failed > 1 {

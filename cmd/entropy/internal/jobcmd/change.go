@@ -77,7 +77,11 @@ func retryCommand(a *cli.App) *cobra.Command {
 		retry := func(service cli.Client, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 			index = cmp.Or(index, reruns.NewIndex(service))
 			warnOfRerun(ctx, a, service, index, id)
-			return service.Retry(ctx, id, op)
+			j, err := service.Retry(ctx, id, op)
+			if err == nil {
+				noteRetriedCopy(ctx, a, service, j, false)
+			}
+			return j, err
 		}
 		return changeJobs(ctx, a, args, r.Operation.Reason, retry, func(j *entropy.Job) string { return string(j.ID) })
 	})

@@ -47,7 +47,7 @@ func FetchCommand(a *cli.App, fetchBatch BatchFetcher) *cobra.Command {
 			if err == nil && j.Spec.Batch != nil {
 				err = fetchBatch(ctx, a, service, j.ID, dir)
 			} else if err == nil {
-				err = fetchProject(ctx, a, service, j, cmp.Or(dir, projectDir(j)))
+				err = fetchProject(ctx, a, service, j, cmp.Or(dir, projectDir(j)), false)
 			}
 		}
 		return err
@@ -85,12 +85,13 @@ func projectDir(j *entropy.Job) string {
 }
 
 // fetchProject downloads a job's changes to its project into dir, and prints their paths.
-func fetchProject(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
+func fetchProject(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string, brief bool) error {
 	if p := j.Spec.Project; dir == "" && p != nil && j.Spec.Here == nil {
 		return cli.Usagef("job %s ran in a project named %q; run this command there, or choose a directory with -O", cli.JobRef(j), p.Path)
 	}
 	var bar *cli.Progress
 	observer := changes.Observer{
+		Brief: brief,
 		Notef: func(format string, args ...any) {
 			bar.Clear()
 			a.Notef("%s", cli.Printable(fmt.Sprintf(format, args...)))

@@ -5,14 +5,45 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // shippedHere reports whether a job of --here may run in a copy, so that its files must be fetched.
 func shippedHere(spec *entropy.JobSpec) bool { return spec.Here != nil && spec.Project != nil }
+
+// noteRetriedCopy says which files the retry of a --here copy runs, and how to fetch its results.
+func noteRetriedCopy(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, newProject bool) {
+	if !shippedHere(&j.Spec) {
+		return
+	}
+	if !newProject {
+		a.Notef("in a copy, job %s runs the files as they were shipped; to send your edits, retry with --project .", cli.JobRef(j))
+	}
+	ref := cli.JobRef(j)
+	if j.Array != nil && j.Spec.RetryOf != "" { // the original array has the other members' files too
+		ref = cli.RefOf(ctx, service, j.OriginalArray())
+	} else {
+		submit.RecordCopy(ctx, a, service, j.ID, &j.Spec, time.Now())
+	}
+	a.Notef("when the job has ended, get its files with: entropy fetch %s", ref)
+}
+
+// noteRetriedCopies calls noteRetriedCopy for the first few jobs that a bulk request has created.
+func noteRetriedCopies(ctx context.Context, a *cli.App, service cli.Client, r *entropy.BulkRequest, items []entropy.BulkItem) {
+	for _, it := range items[:min(len(items), 3)] {
+		if it.New == "" {
+			continue
+		}
+		if j, err := service.Job(ctx, it.New); err == nil { // the notes are optional
+			noteRetriedCopy(ctx, a, service, j, r.Changes != nil && r.Changes.Project != nil)
+		}
+	}
+}
 
 // fetchHere brings the files of a job that this command has submitted into the current directory. It prints a summary
 // on stderr, because stdout belongs to the job.
@@ -20,7 +51,7 @@ func fetchHere(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	var paths strings.Builder
 	quiet := *a
 	quiet.Stdout, quiet.Global.Output = &paths, cli.OutputText
-	err := fetchProject(ctx, &quiet, service, j, ".")
+	err := fetchProject(ctx, &quiet, service, j, ".", true)
 	if paths.Len() > 0 {
 		a.Notef("fetched %s", human.Some(strings.Split(strings.TrimSuffix(paths.String(), "\n"), "\n"), 3))
 	}

@@ -234,6 +234,9 @@ func (w *waiter) end(j *entropy.Job) error {
 		return nil
 	}
 	w.bar.clear()
+	if shippedHere(&j.Spec) {
+		defer noteChanges(w.a, j)
+	}
 	if w.a.Global.Output != cli.OutputText {
 		return w.a.WriteLine(j)
 	}

@@ -2,6 +2,7 @@ package submit
 
 import (
 	"context"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/autostart"
@@ -49,7 +50,7 @@ func Deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files File
 	if err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
-	p := a.NewPatience(cli.SendPatience)
+	p, began := a.NewPatience(cli.SendPatience), time.Now()
 	if err := files.Upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
@@ -58,6 +59,7 @@ func Deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files File
 		return nil, entropy.SubmitResult{}, err
 	}
 	result, err := send(ctx, service, p, sub)
+	RecordCopy(ctx, a, service, result.ID, &sub.Spec, began)
 	return service, result, err
 }
 
