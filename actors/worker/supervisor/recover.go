@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/undeclared"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -32,15 +33,15 @@ func (e *Engine) recover() error {
 	var left []spool.Start
 	var gone []spool.Decision
 	for _, s := range starts {
-		switch {
-		case s.BootID == e.bootID:
+		if s.BootID == e.bootID {
 			left = append(left, s)
-		case s.Salvage && checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Salvage():
-			if err := e.reportRebooted(&s); err != nil {
-				return err
-			}
-		default:
+			continue
+		}
+		e.keepCopy(&s)
+		if !s.Salvage || !checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Salvage() {
 			gone = append(gone, spool.Decision{AssignmentID: s.AssignmentID, Verdict: entropy.VerdictStop})
+		} else if err := e.reportRebooted(&s); err != nil {
+			return err
 		}
 	}
 	if len(left) > 0 {
@@ -103,11 +104,27 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 		x.Stdout, x.Stderr = e.logSizes(s.AssignmentID)
 		x.Checkpoint = checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Enabled()
 		e.sealCheckpoint(&x)
+		e.keepCopy(&s)
 		if err := e.spool.Exit(x); err != nil {
 			return err
 		}
 	}
 	return e.spool.Sync(context.Background())
+}
+
+// keepCopy sets a lost run's copy of its project aside, unread; its processes must be gone. The files are not delivered,
+// because a power cut may have damaged any of them, including those that the job never wrote.
+func (e *Engine) keepCopy(s *spool.Start) {
+	if !s.KeepCopy {
+		return
+	}
+	dir, until, err := undeclared.Keep(e.root.Dir(s.AssignmentID))
+	log := e.log.With(slog.String("job_id", string(s.JobID)), slog.String("directory", dir))
+	if err != nil {
+		log.Error("cannot keep the files of a lost attempt", slog.Any("error", err))
+		return
+	}
+	log.Warn("kept the files of a lost attempt; they may be half written", slog.Time("until", until))
 }
 
 // salvageable reports whether a job's checkpoint may be uploaded after a reboot; see spool.Start.Salvage.

@@ -156,6 +156,9 @@ func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Att
 	if t.StartedAt != nil && t.Usage == nil && len(t.Deliveries) == 0 {
 		l.Notef("warning: %s", shipped.Unsaved(j, t))
 	}
+	for _, line := range shipped.LostCopies(j, t) {
+		l.Notef("%s", line)
+	}
 	read := func(sum string, use func(io.Reader) error) error {
 		return l.readBlob(ctx, j.ID, sum, func(r *blobReader) error { return use(r) })
 	}

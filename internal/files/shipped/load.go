@@ -115,6 +115,7 @@ func (m *Merge) Add(ctx context.Context, j *entropy.Job) error {
 	saved, lost := LastSaved(j)
 	if lost != nil && !RanInPlace(j) && (lost.End != entropy.EndSucceeded || saved != nil) {
 		m.notef("%s", Unsaved(j, lost))
+		m.Notes = appendNew(m.Notes, LostCopies(j, lost)...)
 		if j.Spec.Here == nil && len(j.Checkpoints) > 0 && j.State.Terminal() {
 			m.notef("the files in the checkpoint of job %s are not passed on or fetched; to continue from it, run: entropy retry --resume %s", Name(j), j.ID)
 		}

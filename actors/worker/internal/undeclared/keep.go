@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 const (
-	keptFor = 7 * 24 * time.Hour
+	keptFor = shipped.KeptDays * 24 * time.Hour
 	minFree = 256 << 20 // bytes; below this, kept files give way to running jobs
 )
 

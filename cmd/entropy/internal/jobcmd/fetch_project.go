@@ -155,6 +155,10 @@ func drawDeliveries(a *cli.App, j *entropy.Job) {
 	title := "\nFiles:\n"
 	for i := 0; i < len(j.Attempts) && j.FilesDeletedAt == nil; i++ {
 		t := &j.Attempts[i]
+		for _, line := range shipped.LostCopies(j, t) {
+			a.Printf("%s  %s\n", title, cli.Printable(line))
+			title = ""
+		}
 		for _, d := range t.Deliveries {
 			for _, line := range describeDelivery(j, &d) {
 				a.Printf("%s  attempt %d on %s: %s\n", title, t.Number, shipped.WorkerOf(t, d.AssignmentID), cli.Printable(line))
