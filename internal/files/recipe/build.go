@@ -135,7 +135,7 @@ func (r *Recipe) find(files Project) *finder {
 	own := len(r.extras) > 0 || r.Here && (slices.Contains(r.named, pyprojectFile) || slices.Contains(r.named, "setup.py"))
 	if own && (r.kind == requirements || r.kind == conda) {
 		named := len(f.packages)
-		f.addPyproject(".", true)
+		f.addPyproject(".", len(r.extras) > 0)
 		f.implied = len(f.packages) > named || len(r.extras) > 0
 	}
 	return f
