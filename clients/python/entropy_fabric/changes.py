@@ -214,6 +214,8 @@ class _Listing:
             deliveries = attempt.get("deliveries") or []
             if attempt.get("started_at") and not attempt.get("usage") and not deliveries:
                 log.warning("attempt %d of job %s ended without saving its files", attempt["number"], job.id)
+                if attempt is job.info["attempts"][-1] and attempt.get("end") == "lost":
+                    self.missing.append(f"job {job.id} was lost with its files; entropy job says where they may be")
             for d in sorted(deliveries, key=lambda d: (len(d["assignment_id"]), d["assignment_id"])):  # by rank
                 if d.get("problem"):
                     self.missing.append(f"job {job.id}: {d['problem']}")

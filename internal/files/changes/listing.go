@@ -3,9 +3,11 @@ package changes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -45,7 +47,8 @@ type listing struct {
 	stored                      *entropy.Job // the first job whose changes were read
 	inPlace                     bool         // some job ran in the user's directory
 	conflicts, failed, repeated []string
-	missing                     error // the first reason why the fetch is incomplete
+	warned                      []string // the workers' warnings that were printed
+	missing                     error    // the first reason why the fetch is incomplete
 }
 
 const maxConflicts = 8
@@ -153,10 +156,21 @@ func current(j *entropy.Job) []entropy.Attempt {
 }
 
 func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Attempt, writer map[string]int) error {
-	if t.StartedAt != nil && t.Usage == nil && len(t.Deliveries) == 0 {
-		l.Notef("warning: %s", shipped.Unsaved(j, t))
+	for _, note := range t.Notes { // an attached client has seen them in the job's output
+		if j.Spec.Console == nil && strings.HasPrefix(note, "warning: ") && len(l.warned) < maxConflicts && !slices.Contains(l.warned, note) {
+			l.warned = append(l.warned, note)
+			l.Notef("job %s: %s", shipped.Name(j), note)
+		}
 	}
-	for _, line := range shipped.LostCopies(j, t) {
+	lost := shipped.LostCopies(j, t)
+	if t.StartedAt != nil && t.Usage == nil && len(t.Deliveries) == 0 {
+		if t.Number == j.Attempt && len(lost) > 0 { // no later attempt has written the files again
+			l.lack(errors.New(shipped.Unsaved(j, t)))
+		} else {
+			l.Notef("warning: %s", shipped.Unsaved(j, t))
+		}
+	}
+	for _, line := range lost {
 		l.Notef("%s", line)
 	}
 	read := func(sum string, use func(io.Reader) error) error {

@@ -1,15 +1,14 @@
 package snapshot
 
 import (
-	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -20,11 +19,11 @@ type omissions struct {
 	gitIgnored map[string]rules // the paths that only Git's rules exclude, and the rules in effect there
 	known      map[string]bool  // for Options.ShipKnown: those files and their directories; nil until it is needed
 	overruled  map[string]bool  // the known paths that Git's rules exclude
-	emptied    []string         // the directories that are shipped without their content
+	lacking    map[string]bool  // the ignored directories that are shipped without some of their files
 }
 
 func newOmissions() omissions {
-	o := omissions{gitIgnored: map[string]rules{}}
+	o := omissions{gitIgnored: map[string]rules{}, lacking: map[string]bool{}}
 	if home, err := os.UserHomeDir(); err == nil {
 		o.home, _ = filepath.EvalSymlinks(home) // a missing directory is in no project
 	}
@@ -46,9 +45,10 @@ func (w *walker) noteOmissions() {
 		w.Notes = append(w.Notes, "ignored files are shipped because Git tracks them or a job wrote them: "+human.Some(shipped, 3)+
 			"; to exclude one, list it in .entropyignore")
 	}
-	if len(w.emptied) > 0 {
-		w.Notes = append(w.Notes, "ignored directories are empty in the copy: "+human.Some(w.emptied, 5)+
-			"; to ship one, add a line such as !"+w.emptied[0]+" to .entropyignore")
+	if len(w.lacking) > 0 {
+		dirs := slices.Sorted(maps.Keys(w.lacking))
+		w.Notes = append(w.Notes, "the copy lacks the ignored files in "+human.Some(dirs, 5)+
+			"; to ship those of one, add a line such as !"+dirs[0]+" to .entropyignore")
 	}
 	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return
@@ -75,29 +75,6 @@ func (w *walker) overrule(name string) bool {
 		w.overruled[name] = true
 	}
 	return w.known[name]
-}
-
-// addEmptied adds a directory that Git's rules exclude, without its content, because a program may save its results there
-// without creating it. It skips the directories of tools, which would take an empty one for a broken one.
-func (w *walker) addEmptied(at *place, d fs.DirEntry) {
-	name, local := at.path+d.Name(), filepath.Join(at.local, d.Name())
-	if _, ignored := w.gitIgnored[name]; !w.options.ShipKnown || !ignored || !d.IsDir() || w.overruled[path.Dir(name)] {
-		return
-	}
-	ofTool := strings.Contains(d.Name(), ".") || d.Name() == "__pycache__" || d.Name() == "node_modules" || isEnvironment(local)
-	dir, err := os.Open(local)
-	if err != nil {
-		return
-	}
-	defer dir.Close()
-	info, err := dir.Stat()
-	if err != nil || ofTool || !entropy.LocalPath(name) || len(w.manifest.Entries) == w.options.maxEntries() {
-		return
-	}
-	w.add(tree.Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()}, source{})
-	if _, err := dir.Readdirnames(1); err == nil {
-		w.emptied = append(w.emptied, name+"/")
-	}
 }
 
 // LinesToShip returns the lines of an .entropyignore that ship an ignored file, or none if Git's rules did not exclude it.

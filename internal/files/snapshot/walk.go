@@ -70,7 +70,7 @@ func (w *walker) visit(at *place, d fs.DirEntry) error {
 	local, name := at.local+string(filepath.Separator)+d.Name(), at.path+d.Name()
 	isLink := d.Type()&fs.ModeSymlink != 0
 	if w.project && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
-		w.addEmptied(at, d)
+		w.addLayout(local, name, d)
 		return nil
 	}
 	switch {

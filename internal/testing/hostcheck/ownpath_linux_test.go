@@ -87,7 +87,8 @@ func TestOwnPathUnderTheService(t *testing.T) {
 	l.expect("! entropy run --here --setup /home/ann/proj/bin/version -- true", "", "setup names /home/ann/proj, but")
 	l.expect(`PYTHONPATH=$PWD/bin entropy run --here --setup 'case $PYTHONPATH in /home/*) exit 1; esac' -- bin/version`, "", "new$")
 	node.Sh("cp -r /home/ann/proj /home/link; cp -r /home/ann/proj entropy-homes/*/results/..")
-	l.expect("ln -s ann/proj /home/link; cd /home/link; export PWD; ! "+runHere, "/home/link/bin/version", "names /home/link, but")
+	l.expect("ln -s ann/proj /home/link; cd /home/link; export PWD; "+runHere, "/home/link/bin/version", "new$")
+	l.expect("cd /home/link; export PWD; ! entropy sbatch --wait --wrap /home/link/bin/version", "", "names /home/link, but")
 	node.Sh("chmod 700 /home/ann")
 	l.expect(runHere, "cd ~/proj; bin/version; test ! -e ../notes; cat ~/.cache/a", "new 1")
 
@@ -138,6 +139,9 @@ func TestOwnPathOfSlurmJobs(t *testing.T) {
 		entropy sbatch --wait --chdir $SLURM_SUBMIT_DIR --wrap 'cp inner other'`, "1 1$")
 
 	l.expect(runBatch, `: docker; echo $PWD "$APPTAINER_MOUNT"`, `/scratch type=bind.*/scratch","dst=/home/ann/proj"$`)
+
+	// A program may compute its paths from HOME.
+	l.expect(runBatch+"; cat computed", `cd; d=pro; echo 42 | tee ${d}j/computed stray`, "stray on worker n1.* is not saved.* 42 42$")
 
 	// Jobs that run together share their home, and the link in it outlasts the first of them.
 	node.Sh("cd entropy-homes/*/; mkfifo -m 666 started proceed")

@@ -24,17 +24,19 @@ func (v *View) jobHome() string {
 	return v.Home
 }
 
-// chooseHome decides whether HOME gets links, so that ~/proj leads to the copy. The worker adds nothing to a host account's
-// home. If the job could only fail there, it gets a temporary home instead.
+// chooseHome decides whether HOME gets links, so that ~/proj leads to the copy. A lasting home always does. The worker adds
+// nothing to a host account's home. If the job could only fail there, it gets a temporary home instead.
 func (v *View) chooseHome(named *mentions) error {
 	below, inHome := named.belowHome(v.dir)
 	asked := named.namesInHome(v.dir) || named.namesInHome(v.ownEnvironment())
 	home := v.jobHome()
 	switch {
-	case named.home == v.dir, v.Spec.Batch != nil && !asked:
+	case named.home == v.dir:
 		return nil
 	case v.As.Allotted && home == v.As.Home:
 		v.linksHome = true
+		return nil
+	case v.Spec.Batch != nil && !asked:
 		return nil
 	case home == v.Temp: // scripts copy their directory to TMPDIR, so the link must not be there
 	case !inHome || !named.namesInHome(v.dir) || named.creates(below) || v.may(home+"/"+below, unix.F_OK):

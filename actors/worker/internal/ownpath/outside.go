@@ -33,6 +33,8 @@ func (v *View) reportOutside(c *entropy.Completion) {
 	}
 	if v.linksHome {
 		dirs = append(dirs, v.Home)
+	} else if v.InCopy && v.As.Allotted {
+		dirs = append(dirs, v.As.Home)
 	}
 	if v.beside != nil {
 		v.keepBeside(c)

@@ -161,6 +161,13 @@ func (v *View) mountAll(named *mentions, wanted bool, c *entropy.Completion) err
 			l.targets = append(append(l.targets, target{path: env, source: v.Built}), v.linkHome(named, own, own, v.Built)...)
 		}
 	}
+	if pwd := shellPath(v.Spec); v.Spec.Here != nil && pwd != "" && named.names(pwd) { // the user entered the directory through a link
+		if alias, err := v.locate(pwd, true); err != nil {
+			v.warnf(c, "the copy is not at %s, because %v", pwd, err)
+		} else if !slices.ContainsFunc(l.targets, func(t target) bool { return overlaps(t.path, alias) }) {
+			l.targets = append(append(l.targets, target{path: alias, source: v.Workspace.Scratch()}), v.linkHome(named, pwd, pwd, v.Workspace.Scratch())...)
+		}
+	}
 	return v.mount(&l)
 }
 

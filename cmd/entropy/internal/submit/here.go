@@ -84,6 +84,7 @@ func (h *hereJob) export(ctx context.Context) error {
 			env[name] = value
 		}
 	}
+	env["PWD"], _ = os.Getwd() // a caller may have changed the directory but not the variable
 	return Exporter{App: h.App, Outer: outer, Inform: h.Inform}.Add(h.spec, env)
 }
 
@@ -118,7 +119,7 @@ func (h *hereJob) followDependencies(ctx context.Context) error {
 func (h *hereJob) place(ctx context.Context) error {
 	report, err := h.Probe(ctx, h.spec)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && !report.Here {
-		return cli.Usagef("the control plane is of an earlier release, which does not support --here; upgrade it, or use entropy srun or sbatch")
+		return cli.Usagef("the control plane is of an earlier release, which does not support --here; upgrade it, or use srun or sbatch")
 	} else if err != nil {
 		return err
 	}

@@ -16,7 +16,11 @@ import (
 // replaceEnvironment gives a copy a setup in place of the environment that the command would use on this host.
 func (h *hereJob) replaceEnvironment(project Files) error {
 	spec := h.spec
-	env := activeenv.Find(activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env})
+	command := activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env}
+	if h.flags.script != "" { // the job's command may be a wrapper
+		command.Argv = []string{resolvePath(h.Local, h.flags.script)}
+	}
+	env := activeenv.Find(command)
 	if env == nil || spec.Image != "" || project.has(cmp.Or(PathBelow(h.Local, env.Path), "/")) {
 		return nil
 	}

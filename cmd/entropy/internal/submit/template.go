@@ -46,6 +46,9 @@ func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	if err != nil {
 		return nil, err
 	}
+	if sub.Spec.Here != nil && sub.Spec.Project != nil {
+		a.Notef("each run in a copy starts from the files as they are now; to send edits or fetched results, update the schedule with --here")
+	}
 	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
 	return uploadScheduled(ctx, a, spec, files)
 }
