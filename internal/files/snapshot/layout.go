@@ -10,10 +10,17 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// maxLayout is how many entries of an ignored directory are read to find its subdirectories.
-const maxLayout = 1000
+// These limits keep the layout of an ignored data set from being shipped.
+const (
+	maxListed         = 20_000 // entries below one ignored directory
+	maxSubdirectories = 200    // of one directory
+)
+
+// checkpointName matches the directories from which a training program would try to resume, even if they are empty.
+var checkpointName = lazyregexp.New(`^(checkpoint|ckpt|(global_)?step|epoch|iter)?[-_=]?\d+$`)
 
 // addLayout handles an excluded entry for [Options.ShipKnown]. A directory that Git's rules exclude keeps its layout, without
 // files, because a program may save its results there without creating it.
@@ -21,40 +28,45 @@ func (w *walker) addLayout(local, name string, d fs.DirEntry) {
 	if _, ignored := w.gitIgnored[name]; !ignored || !w.options.ShipKnown {
 		return
 	}
+	if dir, _, _ := strings.Cut(name, "/"); ofTool(filepath.Join(w.Dir, dir)) {
+		return
+	}
 	top := name
 	for w.overruled[path.Dir(top)] {
 		top = path.Dir(top)
 	}
-	if (top != name || isDir(local)) && !ofTool(filepath.Join(w.Dir, top)) && w.addSkeleton(local, name, d, top != name, new(maxLayout)) {
+	if top == name && !isDir(local) {
+		top = path.Dir(name)
+	} else if ofTool(filepath.Join(w.Dir, top)) {
+		return
+	}
+	if w.addSkeleton(local, name, d, new(maxListed)) && top != "." { // the summary names the ignored files at the top
 		w.lacking[top+"/"] = true
 	}
 }
 
 // addSkeleton adds a directory and its subdirectories, and reports whether it has left out something that a job may need.
-// It leaves out numbered subdirectories such as checkpoint-500, from which a program would try to resume.
-func (w *walker) addSkeleton(local, name string, d fs.DirEntry, nested bool, budget *int) (lacks bool) {
+func (w *walker) addSkeleton(local, name string, d fs.DirEntry, budget *int) (lacks bool) {
 	if strings.HasPrefix(d.Name(), ".") || d.Name() == "__pycache__" {
 		return false
 	}
+	if !d.IsDir() || ofTool(local) || !entropy.LocalPath(name) || len(w.manifest.Entries) == w.options.maxEntries() {
+		return true
+	}
 	info, err := d.Info()
-	if err != nil || !d.IsDir() || ofTool(local) || nested && strings.ContainsAny(d.Name(), "0123456789") ||
-		!entropy.LocalPath(name) || len(w.manifest.Entries) == w.options.maxEntries() {
+	var entries []fs.DirEntry
+	if lacks = *budget <= 0; err == nil && !lacks {
+		entries, err = os.ReadDir(local)
+	}
+	if *budget -= len(entries); err != nil || (lacks || len(entries) > 0) && checkpointName().MatchString(d.Name()) {
 		return true
 	}
 	w.add(tree.Entry{Kind: tree.Dir, Path: name, Modified: info.ModTime().UnixNano()}, source{})
-	dir, err := os.Open(local)
-	if err != nil {
+	if dirs := slices.DeleteFunc(slices.Clone(entries), func(e fs.DirEntry) bool { return !e.IsDir() }); len(dirs) > maxSubdirectories {
 		return true
 	}
-	defer dir.Close()
-	entries, _ := dir.ReadDir(*budget + 1) // an empty directory gives io.EOF
-	if len(entries) > *budget {
-		return true
-	}
-	*budget -= len(entries)
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
 	for _, e := range entries {
-		lacks = w.addSkeleton(filepath.Join(local, e.Name()), name+"/"+e.Name(), e, true, budget) || lacks
+		lacks = w.addSkeleton(filepath.Join(local, e.Name()), name+"/"+e.Name(), e, budget) || lacks
 	}
 	return lacks
 }
@@ -62,5 +74,6 @@ func (w *walker) addSkeleton(local, name string, d fs.DirEntry, nested bool, bud
 // ofTool reports whether a directory belongs to a tool, which would take an empty one for a broken one.
 func ofTool(dir string) bool {
 	name := filepath.Base(dir)
-	return strings.Contains(name, ".") || name == "__pycache__" || name == "node_modules" || isEnvironment(dir)
+	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, "-info") || strings.HasSuffix(name, ".files") ||
+		name == "__pycache__" || name == "node_modules" || isEnvironment(dir)
 }

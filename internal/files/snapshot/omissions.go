@@ -47,8 +47,8 @@ func (w *walker) noteOmissions() {
 	}
 	if len(w.lacking) > 0 {
 		dirs := slices.Sorted(maps.Keys(w.lacking))
-		w.Notes = append(w.Notes, "the copy lacks the ignored files in "+human.Some(dirs, 5)+
-			"; to ship those of one, add a line such as !"+dirs[0]+" to .entropyignore")
+		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+
+			"; to ship those of one, add the lines !/"+dirs[0]+" and !/"+dirs[0]+"** to .entropyignore")
 	}
 	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return

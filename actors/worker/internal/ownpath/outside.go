@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	maxSearched = 10_000            // entries below one directory that are searched for changes
-	aside       = "entropy-outside" // the subdirectory of the copy for files that the job wrote to its workspace
+	maxSearched       = 10_000            // entries below one directory that are searched for changes
+	listedPerSearched = 20                // how many times as many entries are listed to find changed directories
+	aside             = "entropy-outside" // the subdirectory of the copy for files that the job wrote to its workspace
 )
 
 // reportOutside warns of files that changed next to the copy or in a home that the worker manages.
@@ -90,17 +91,21 @@ func (v *View) changedIn(dir string) (paths []string) {
 	return paths
 }
 
-// changedSince reports whether a file at or below a path has changed. It visits at most budget entries.
-func changedSince(path string, t time.Time, budget int) (found bool) {
+// changedSince reports whether a file at or below a path has changed. After budget entries it examines only directories,
+// which is much faster, and finds new files but not rewritten ones.
+func changedSince(path string, t time.Time, budget int) bool {
+	visited, fileChanged, dirChanged := 0, false, false
+	found := func() bool { return fileChanged || dirChanged && visited > budget }
 	_ = jobfs.WalkDir(path, func(_ string, e fs.DirEntry, err error) error { // the function returns no error
-		if err == nil && e.Type().IsRegular() {
-			info, err := e.Info()
-			found = err == nil && system.FileOf(info).Changed.After(t)
+		if visited++; err == nil && (e.IsDir() || e.Type().IsRegular() && visited <= budget) {
+			if info, err := e.Info(); err == nil && system.FileOf(info).Changed.After(t) {
+				fileChanged, dirChanged = !e.IsDir(), true
+			}
 		}
-		if budget--; found || budget <= 0 {
+		if found() || visited > listedPerSearched*budget {
 			return fs.SkipAll
 		}
 		return nil
 	})
-	return found
+	return found()
 }

@@ -161,11 +161,14 @@ func (v *View) mountAll(named *mentions, wanted bool, c *entropy.Completion) err
 			l.targets = append(append(l.targets, target{path: env, source: v.Built}), v.linkHome(named, own, own, v.Built)...)
 		}
 	}
-	if pwd := shellPath(v.Spec); v.Spec.Here != nil && pwd != "" && named.names(pwd) { // the user entered the directory through a link
-		if alias, err := v.locate(pwd, true); err != nil {
+	if pwd := shellPath(v.Spec); v.Spec.Here != nil && pwd != "" { // the user entered the directory through a link
+		l.targets = append(l.targets, v.linkHome(named, pwd, v.dir, v.Workspace.Scratch())...)
+		switch alias, err := v.locate(pwd, true); {
+		case !named.names(pwd):
+		case err != nil:
 			v.warnf(c, "the copy is not at %s, because %v", pwd, err)
-		} else if !slices.ContainsFunc(l.targets, func(t target) bool { return overlaps(t.path, alias) }) {
-			l.targets = append(append(l.targets, target{path: alias, source: v.Workspace.Scratch()}), v.linkHome(named, pwd, pwd, v.Workspace.Scratch())...)
+		case !slices.ContainsFunc(l.targets, func(t target) bool { return overlaps(t.path, alias) }):
+			l.targets = append(l.targets, target{path: alias, source: v.Workspace.Scratch()})
 		}
 	}
 	return v.mount(&l)

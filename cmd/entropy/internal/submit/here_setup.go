@@ -18,7 +18,7 @@ func (h *hereJob) replaceEnvironment(project Files) error {
 	spec := h.spec
 	command := activeenv.Command{Dir: h.Local, Argv: spec.Command, Env: spec.Env}
 	if h.flags.script != "" { // the job's command may be a wrapper
-		command.Argv = []string{resolvePath(h.Local, h.flags.script)}
+		command.Argv = append([]string{resolvePath(h.Local, h.flags.script)}, spec.Command[1:]...)
 	}
 	env := activeenv.Find(command)
 	if env == nil || spec.Image != "" || project.has(cmp.Or(PathBelow(h.Local, env.Path), "/")) {
