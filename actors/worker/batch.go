@@ -163,7 +163,7 @@ func (n *Node) checkDirectory(dir *entropy.Directory, parents string, job *entro
 			return errOtherDirectory
 		}
 		if err := as.Access(dir.Path, unix.W_OK|unix.X_OK); err != nil {
-			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see entropy worker --run-as)", err)
+			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see the worker's --run-as)", err)
 		}
 		return nil
 	})
