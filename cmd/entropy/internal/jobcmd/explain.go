@@ -79,11 +79,11 @@ func explainArray(ctx context.Context, a *cli.App, service cli.Client, array *en
 
 // warnIfUnrunnable warns if no worker of the cluster can ever run a new job or array. The warning is optional, so it
 // ignores errors.
-func warnIfUnrunnable(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) {
-	j, err := service.Job(ctx, id)
-	if err != nil || j.State != entropy.Pending {
+func warnIfUnrunnable(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) {
+	if j.State != entropy.Pending {
 		return
 	}
+	id := j.ID
 	if j.Array != nil {
 		id = entropy.MemberID(j.ID, j.Array.First)
 	}

@@ -70,7 +70,7 @@ func noteRetriedCopies(ctx context.Context, a *cli.App, service cli.Client, r *e
 				c = nil
 			}
 			if noteRetriedCopy(ctx, a, service, j, c); c != nil {
-				warnIfUnrunnable(ctx, a, service, j.ID)
+				warnIfUnrunnable(ctx, a, service, j)
 			}
 		}
 	}

@@ -98,9 +98,12 @@ func submitJob(ctx context.Context, a *cli.App, f *submit.Flags, wait waitFlags,
 		}
 		return err
 	}
-	ref := cli.RefOf(ctx, service, result.ID)
-	a.Notef("waiting for job %s; follow its output with: entropy logs -f %s", ref, ref)
-	warnIfUnrunnable(ctx, a, service, result.ID)
+	if j, err := service.Job(ctx, result.ID); err == nil {
+		a.Notef("waiting for job %[1]s; follow its output with: entropy logs -f %[1]s", cli.JobRef(j))
+		warnIfUnrunnable(ctx, a, service, j)
+	} else { // WaitFor retries, and reports a lasting error
+		a.Notef("waiting for job %[1]s; follow its output with: entropy logs -f %[1]s", result.ID)
+	}
 	return WaitFor(ctx, a, service, []entropy.JobID{result.ID}, WaitOptions{timeout: wait.timeout, fetch: shippedHere(&sub.Spec), Quiet: true})
 }
 
@@ -159,8 +162,12 @@ func announce(ctx context.Context, a *cli.App, service cli.Client, id entropy.Jo
 	if !cli.IsTerminal(a.Stderr) {
 		return
 	}
-	if ref := cli.RefOf(ctx, service, id); ref != string(id) {
+	j, err := service.Job(ctx, id)
+	if err != nil { // the notes are optional
+		return
+	}
+	if ref := cli.JobRef(j); ref != string(id) {
 		a.Notef("submitted job %s; follow its output with: entropy logs -f %s", ref, ref)
 	}
-	warnIfUnrunnable(ctx, a, service, id)
+	warnIfUnrunnable(ctx, a, service, j)
 }
