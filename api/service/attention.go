@@ -40,7 +40,8 @@ const (
 	ConcernIdle ConcernKind = "idle"
 	// ConcernNever is a job that no worker can run.
 	ConcernNever ConcernKind = "never"
-	// ConcernFailed is an array or a job name with failures in the last day that nobody has retried.
+	// ConcernFailed is an array or a job name with failures in the last day that nobody has retried, an array that is
+	// held because too many members failed, or a kind of actor that has rejected messages without telling a sender.
 	ConcernFailed ConcernKind = "failed"
 	// ConcernDeadLetters counts the open dead letters.
 	ConcernDeadLetters ConcernKind = "dead_letters"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
 // Retention determines how long finished jobs and actions are kept. The zero value keeps everything.
@@ -82,13 +83,10 @@ func (r *Retention) Remove(rule RetentionRule) {
 	r.Rules = slices.DeleteFunc(slices.Clone(r.Rules), func(o RetentionRule) bool { return o.SameJobs(&rule) })
 }
 
-// labelFirstRun is the label by which the retry of a single job names the original job.
-const labelFirstRun = "entropy.first-run"
-
 // Pins reports whether a job is pinned, either directly or because its array, or the job or array that it retries, is pinned.
 func (r *Retention) Pins(j *jobs.Job) bool {
 	return slices.Contains(r.Pinned, j.ID) || j.Spec.Array != nil && slices.Contains(r.Pinned, j.Spec.Array.Of) ||
-		j.Spec.RetryOf != "" && slices.Contains(r.Pinned, cmp.Or(j.OriginalArray(), core.JobID(j.Spec.Labels[labelFirstRun])))
+		j.Spec.RetryOf != "" && slices.Contains(r.Pinned, cmp.Or(j.OriginalArray(), core.JobID(j.Spec.Labels[joblabel.FirstRun])))
 }
 
 func (r *Retention) validate(bad func(format string, args ...any)) {

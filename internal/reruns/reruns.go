@@ -8,12 +8,13 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // LabelFirstRun is the label on a retry that identifies the original job, so that its retries can be looked up. The
 // retries of an array's members have [entropy.LabelRetryOf] instead.
-const LabelFirstRun = "entropy.first-run"
+const LabelFirstRun = joblabel.FirstRun
 
 // FirstRun returns the value of [LabelFirstRun] for a retry of the given job, or "" if the retry gets no such label.
 func FirstRun(old *entropy.Job) string {

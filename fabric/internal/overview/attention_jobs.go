@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 )
 
 // jobTitle returns a display name for a job. It omits the command, which not every caller may see.
@@ -215,9 +215,9 @@ func (s *survey) rejected(context.Context) error {
 // failedDependency returns the message of a job that failed because of a dependency, with that dependency's number and
 // name in place of its generated ID. For any other job it returns "".
 func (s *survey) failedDependency(ctx context.Context, j *entropy.Job) string {
-	const generatedLength = 36 // a shorter ID was chosen by the user, and might also be a word of the message
 	i := slices.IndexFunc(j.Spec.After, func(d entropy.Dependency) bool {
-		return len(d.Job) >= generatedLength && strings.Contains(strings.ReplaceAll(j.Message, ",", " "), " "+string(d.Job)+" ")
+		// The message may name a member, whose ID starts with its array's, so require the whole word.
+		return joblabel.Mentions(j.Message, string(d.Job)) && strings.Contains(strings.ReplaceAll(j.Message, ",", " "), " "+string(d.Job)+" ")
 	})
 	if j.Reason != entropy.ReasonDependency || i < 0 {
 		return ""
@@ -226,12 +226,7 @@ func (s *survey) failedDependency(ctx context.Context, j *entropy.Job) string {
 	if err != nil || up.Number == 0 || s.tenant != "" && up.TenantName() != s.tenant {
 		return ""
 	}
-	id, number := string(up.ID), strconv.FormatUint(up.Number, 10)
-	named := number
-	if up.Spec.Name != "" {
-		named += " (" + up.Spec.Name + ")"
-	}
-	return strings.NewReplacer(id+".", number+".", "array "+id, "array "+named, id, "job "+named).Replace(j.Message)
+	return joblabel.Replace(j.Message, string(up.ID), up.Number, up.Spec.Name)
 }
 
 func failureTitle(j *entropy.Job, n int64) string {

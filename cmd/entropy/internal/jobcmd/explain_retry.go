@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
+	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/reruns"
 )
 
@@ -63,29 +64,21 @@ func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entrop
 
 // nameDependencies replaces the generated IDs of j's dependencies in an explanation by their numbers and names.
 func nameDependencies(ctx context.Context, service cli.Client, x *entropy.Explanation, j *entropy.Job) {
-	const generatedLength = 36 // a shorter ID was chosen by the user, and might also be a word of the text
 	for i := range x.Causes {
 		c := &x.Causes[i]
 		for _, d := range j.Spec.After {
-			id := string(d.Job)
-			if len(id) < generatedLength || !strings.Contains(c.Text, id) {
+			if !joblabel.Mentions(c.Text, string(d.Job)) {
 				continue
 			}
 			if up, err := service.Job(ctx, d.Job); err == nil && up.Number != 0 {
-				named := numberAndName(up)
-				c.Text = strings.NewReplacer(id+".", cli.JobRef(up)+".", "array "+id, "array "+named, "job "+id, "job "+named, id, "job "+named).Replace(c.Text)
+				c.Text = joblabel.Replace(c.Text, string(d.Job), up.Number, up.Spec.Name)
 			}
 		}
 	}
 }
 
 // numberAndName describes a job, as in "17 (train)".
-func numberAndName(j *entropy.Job) string {
-	if j.Spec.Name == "" {
-		return cli.JobRef(j)
-	}
-	return cli.JobRef(j) + " (" + j.Spec.Name + ")"
-}
+func numberAndName(j *entropy.Job) string { return joblabel.Of(string(j.ID), j.Number, j.Spec.Name) }
 
 // improveRetry rewrites c.Fix, the command suggested for the failed or canceled job j, and returns notes for the user.
 // The subject argument is what the user should retry: either j or its array.
