@@ -256,6 +256,8 @@ func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es
 		events, err = w.Evacuate(m.Op, now)
 	} else if m.Op.Device != "" || m.Mode == jobs.WorkerForget {
 		events, err = w.MarkDevice(m.Mode, m.Op, now)
+	} else if w.EvacuateBy != nil {
+		events, err = s.markEvacuated(w, event, m.Op, now)
 	}
 	if err != nil {
 		return &appended{reply: reply, err: err}

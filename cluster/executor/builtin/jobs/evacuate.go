@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -49,6 +50,28 @@ func (h *handlers) evacuate(ctx context.Context, t *executor.Task) (any, error) 
 	}
 	shown := min(len(report.Jobs), maxReported)
 	return map[string]any{"worker_id": id, "mode": entropy.WorkerEvacuate, "jobs": report.Jobs[:shown], "omitted": report.Omitted + len(report.Jobs) - shown}, nil
+}
+
+// workerLister is a [Service] that can also list the workers.
+type workerLister interface {
+	Workers(ctx context.Context) ([]entropy.WorkerInfo, error)
+}
+
+// isEvacuated reports whether a worker is under an operator's evacuation.
+func (h *handlers) isEvacuated(ctx context.Context, id entropy.WorkerID) (bool, error) {
+	lister, ok := h.Service.(workerLister)
+	if !ok {
+		return false, executor.Invalidf("this executor does not support only_evacuation")
+	}
+	workers, err := lister.Workers(ctx)
+	if err != nil {
+		return false, fmt.Errorf("list the workers: %w", err)
+	}
+	i := slices.IndexFunc(workers, func(w entropy.WorkerInfo) bool { return w.ID == id })
+	if i < 0 {
+		return false, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id)
+	}
+	return workers[i].EvacuateBy != nil, nil
 }
 
 // maxReported bounds the jobs in the action's result.

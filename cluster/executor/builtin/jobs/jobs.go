@@ -79,7 +79,8 @@ func Register(to executor.Registry, conf Config) error {
 		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
 		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
 		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
-		"resume_worker":     {h.worker(entropy.WorkerResume), builtin.Args("lets a drained, evacuated or quarantined worker take jobs again", worker)},
+		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("ends a worker's evacuation, or else its drain or quarantine", worker,
+			"only_evacuation boolean do nothing unless the worker is evacuated")},
 		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
 			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
 		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
@@ -325,7 +326,8 @@ func (h *handlers) submit(ctx context.Context, t *executor.Task) (any, error) {
 func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 	return func(ctx context.Context, t *executor.Task) (any, error) {
 		var args struct {
-			WorkerID entropy.WorkerID `json:"worker_id"`
+			WorkerID       entropy.WorkerID `json:"worker_id"`
+			OnlyEvacuation bool             `json:"only_evacuation"`
 		}
 		if err := t.Args(&args); err != nil {
 			return nil, err
@@ -334,6 +336,13 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 		if args.WorkerID, err = workerOf(t, args.WorkerID); err != nil {
 			return nil, err
 		}
+		if args.OnlyEvacuation {
+			if evacuated, err := h.isEvacuated(ctx, args.WorkerID); err != nil {
+				return nil, err
+			} else if !evacuated {
+				return map[string]any{"worker_id": args.WorkerID, "note": "it is not evacuated, so nothing was changed"}, nil
+			}
+		}
 		if t.DryRun() {
 			return map[string]any{"would": mode, "worker_id": args.WorkerID}, nil
 		}
@@ -341,6 +350,10 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 		if err != nil {
 			return nil, fmt.Errorf("worker %s: %w", args.WorkerID, err)
 		}
-		return map[string]any{"worker_id": args.WorkerID, "mode": mode, "running": w.Running}, nil
+		result := map[string]any{"worker_id": args.WorkerID, "mode": mode, "running": w.Running}
+		if mode == entropy.WorkerResume && w.Draining {
+			result["note"] = "its evacuation has ended, but it stays drained or quarantined"
+		}
+		return result, nil
 	}
 }

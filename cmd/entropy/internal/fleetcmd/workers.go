@@ -159,6 +159,9 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		if err != nil {
 			return err
 		}
+		if mode == entropy.WorkerResume && gpu == "" && info.Draining {
+			a.Notef("the evacuation has ended, but %[1]s was also drained or quarantined; to end that too, run: entropy worker resume %[1]s", info.ID)
+		}
 		if mode == entropy.WorkerResume && gpu == "" && info.Evacuating != "" {
 			a.Notef("%s stays evacuated until its own reason ends: %s; its owner can end a reclaim there with --end", info.ID, cli.Printable(info.Evacuating))
 		}
