@@ -161,7 +161,7 @@ func (m *machine) installForSystem(ctx context.Context) error {
 	if out, err := accounts.CombinedOutput(); err != nil {
 		return fmt.Errorf("create the services' accounts: %w: %s", err, out)
 	}
-	if err := m.copyProgram(bareProgram); err != nil {
+	if err := m.copyProgram(ctx, bareProgram); err != nil {
 		return err
 	}
 	for _, name := range append([]string{gpuUnit}, services...) {
@@ -209,9 +209,12 @@ func isThisProgram(file string) bool {
 	return err == nil && bytes.Equal(self, other)
 }
 
-func (m *machine) copyProgram(to string) error {
+func (m *machine) copyProgram(ctx context.Context, to string) error {
 	if fi, err := os.Lstat(to); err == nil && fi.Mode() == 0o755 && isThisProgram(to) {
 		return nil
+	}
+	if err := m.checkDowngrade(ctx, to); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err

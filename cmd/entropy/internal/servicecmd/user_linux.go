@@ -39,7 +39,7 @@ func (m *machine) installForUser(ctx context.Context) error {
 	}
 	if self, err := os.Executable(); err == nil && self == packagedProgram {
 		program = self
-	} else if err := m.copyProgram(program); err != nil {
+	} else if err := m.copyProgram(ctx, program); err != nil {
 		return err
 	}
 	for _, name := range services {
