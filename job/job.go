@@ -24,6 +24,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -172,17 +173,17 @@ func Wait(ctx context.Context, h *Handle) (*Job, error) {
 }
 
 // Output runs a job and returns its standard output. If the job fails, it returns both the output and a [Failed]. Long
-// output is truncated in the middle; to get an error instead, use [WholeOutput].
+// output is truncated in the middle, and Output then logs a warning with [log/slog]; to get an error instead, use [WholeOutput].
 func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
-	return output(ctx, lab, spec, options, (*Handle).Log)
+	return output(ctx, lab, spec, options, false)
 }
 
 // WholeOutput is like [Output], but fails with [entropy.CodeConflict] if any output was truncated or lost.
 func WholeOutput(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
-	return output(ctx, lab, spec, options, (*Handle).WholeLog)
+	return output(ctx, lab, spec, options, true)
 }
 
-func output(ctx context.Context, lab Lab, spec Spec, options []Option, open func(*Handle, context.Context, entropy.LogQuery) io.ReadCloser) ([]byte, error) {
+func output(ctx context.Context, lab Lab, spec Spec, options []Option, whole bool) ([]byte, error) {
 	h, err := Start(ctx, lab, spec, options...)
 	if err != nil {
 		return nil, err
@@ -191,11 +192,19 @@ func output(ctx context.Context, lab Lab, spec Spec, options []Option, open func
 	if j == nil {
 		return nil, err
 	}
-	log := open(h, ctx, entropy.LogQuery{})
-	defer log.Close()
-	out, readErr := io.ReadAll(log)
+	out, readErr := readAndClose(h.WholeLog(ctx, entropy.LogQuery{}))
+	if !whole && entropy.ErrorCode(readErr) == entropy.CodeConflict {
+		//nolint:sloglint // a Lab has no logger of its own
+		slog.WarnContext(ctx, "entropy: part of a job's output is missing; write large results to an artifact", "job", j.ID)
+		out, readErr = readAndClose(h.Log(ctx, entropy.LogQuery{}))
+	}
 	if err == nil {
 		err = readErr
 	}
 	return out, err
+}
+
+func readAndClose(r io.ReadCloser) ([]byte, error) {
+	defer r.Close()
+	return io.ReadAll(r)
 }
