@@ -68,6 +68,14 @@ func (p *Placement) Probe(ctx context.Context, spec *entropy.JobSpec) (report en
 	if p.Copy && spec.Batch != nil {
 		question.Dir.Inode = 0 // sbatch needs only the reply's cluster settings
 	}
+	if spec.Image != "" { // a Need cannot ask for a container runtime
+		workers, _ := service.Workers(ctx) // on an error, the probe only asks too many
+		for i := range workers {
+			if w := &workers[i]; !w.Offers(spec) {
+				question.Exclude = append(slices.Clip(question.Exclude), w.ID)
+			}
+		}
+	}
 	return cli.Patiently(ctx, p.App, func() (entropy.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
 }
 
