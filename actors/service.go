@@ -67,8 +67,9 @@ type creator func(context.Context, *admission.Request, []admission.Submission) (
 func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []admission.Submission) ([]entropy.SubmitResult, error) {
 	results := make([]entropy.SubmitResult, len(subs))
 	questions, asked := make([]es.Question, len(subs)), make([]bool, len(subs))
+	one := &entropy.Group{Jobs: make([]entropy.GroupJob, 1)}
 	for i := range subs {
-		cmd, id, done, err := s.submission(ctx, r, &subs[i])
+		cmd, id, done, err := s.submission(ctx, r, &subs[i], one)
 		if err != nil {
 			results[i].Error = entropy.AsError(err)
 			continue
@@ -92,8 +93,9 @@ func (s *System) submitEach(ctx context.Context, r *admission.Request, subs []ad
 }
 
 // submission returns the command that creates one job, and its ID. Call done once the job's actor has answered the
-// command, to release the quota reserved for the job.
-func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission) (_ *job.Command, _ entropy.JobID, done func(), _ error) {
+// command, to release the quota reserved for the job. It overwrites one, a group of one job, which saves allocating it.
+func (s *System) submission(ctx context.Context, r *admission.Request, sub *admission.Submission, one *entropy.Group) (
+	_ *job.Command, _ entropy.JobID, done func(), _ error) {
 	id, fresh, err := s.submissionID(&sub.Submission, r.Scope())
 	switch err = cmp.Or(err, sub.Ticket.Err()); {
 	case err != nil:
@@ -106,18 +108,19 @@ func (s *System) submission(ctx context.Context, r *admission.Request, sub *admi
 	if err != nil {
 		return nil, "", nil, err
 	}
-	one := []entropy.GroupJob{{ID: id, Spec: cloneSpec(&sub.Spec), Hold: sub.Hold}}
-	if one[0].Hash, err = sub.Spec.SpecHash(); err != nil {
+	j := &one.Jobs[0]
+	*j = entropy.GroupJob{ID: id, Spec: cloneSpec(&sub.Spec), Hold: sub.Hold}
+	if j.Hash, err = sub.Spec.SpecHash(); err != nil {
 		return nil, "", nil, err
 	}
 	number, err := s.numbers.next(ctx, id)
 	if err == nil {
-		done, err = r.Reserve(ctx, &entropy.Group{Jobs: one}, admission.Tickets{id: sub.Ticket})
+		done, err = r.Reserve(ctx, one, admission.Tickets{id: sub.Ticket})
 	}
 	if err != nil {
 		return nil, "", nil, err
 	}
-	cmd := sub.Ticket.Submit(&one[0], number)
+	cmd := sub.Ticket.Submit(j, number)
 	cmd.Operation = sub.IdempotencyKey
 	return &job.Command{Fresh: fresh, Cmd: cmd}, id, done, nil
 }

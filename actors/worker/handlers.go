@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -17,12 +16,10 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/earlystop"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/grantqueue"
-	"github.com/entropy-fabric/entropy/actors/worker/internal/joblog"
 	"github.com/entropy-fabric/entropy/actors/worker/internal/unknown"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // handlers is the executor for Go handlers. Running handlers die with the process, and the next process reports
@@ -43,26 +40,9 @@ type handlers struct {
 	closing bool
 	idle    chan struct{} // closed when the executor is closing and no handler is running
 
-	ended *queue[spool.Exit]
+	ended *queue[*handlerRun]
 	life  context.Context // ends when the executor is closed
 	end   context.CancelFunc
-}
-
-// handlerRun is one running call of a handler.
-type handlerRun struct {
-	*handler.Attempt // its Term implements deadline.Target
-
-	h        *handlers
-	item     supervisor.StartItem
-	progress atomic.Pointer[report] // the handler's latest progress report
-	began    time.Duration          // on the boot clock
-	limit    atomic.Int64           // its current time limit
-}
-
-// Kill implements deadline.Target. It cannot force the handler to stop, because a goroutine cannot be killed.
-func (r *handlerRun) Kill() {
-	r.h.conf.Logger.Warn("a handler is still running after its context was canceled; it keeps its slot until it returns",
-		slog.String("handler", r.item.Assignment.Spec.Handler), slog.String("job_id", string(r.item.Assignment.JobID)))
 }
 
 // openHandlers opens the handlers' spool, and reports the runs that an earlier process left unfinished.
@@ -72,7 +52,7 @@ func openHandlers(conf Config) (*handlers, error) {
 		return nil, err
 	}
 	h := &handlers{conf: conf, runs: map[entropy.AssignmentID]*handlerRun{}, made: map[entropy.AssignmentID]bool{},
-		idle: make(chan struct{}), ended: newQueue[spool.Exit]()}
+		idle: make(chan struct{}), ended: newQueue[*handlerRun]()}
 	h.life, h.end = context.WithCancel(context.Background())
 	h.grants = grantqueue.New(boottime.Now, func(items []supervisor.StartItem, by time.Duration) error { _, err := h.startBy(items, by); return err })
 	var err error
@@ -192,7 +172,7 @@ func (h *handlers) startBy(items []supervisor.StartItem, by time.Duration) ([]*e
 // begin starts the goroutine of a run. The caller holds mu.
 func (h *handlers) begin(it *supervisor.StartItem, began time.Duration) {
 	it.Reveal()
-	r := &handlerRun{Attempt: handler.NewAttempt(), h: h, item: *it, began: began}
+	r := h.newRun(it, began)
 	id, spec := it.Assignment.AssignmentID, &it.Assignment.Spec
 	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
 	l.Grace = cmp.Or(l.Grace, h.conf.Grace)
@@ -207,69 +187,18 @@ func (h *handlers) begin(it *supervisor.StartItem, began time.Duration) {
 	go r.main()
 }
 
-// main calls the handler and records its result.
-func (r *handlerRun) main() {
-	a := &r.item.Assignment
-	began := time.Now()
-	var x spool.Exit // a literal would double the frame, and make the goroutine's stack grow
-	x.Completion.JobID, x.Completion.AssignmentID, x.Completion.StartedAt = a.JobID, a.AssignmentID, began.UTC()
-	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
-		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(),
-		maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
-	defer r.finish(run, &x, began) // runs even if the handler calls runtime.Goexit
-	if r.item.Broken != "" {
-		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, handler.Cut(r.item.Broken)
-		if r.item.Stopped != "" {
-			x.Completion.Outcome, x.Completion.Reason = entropy.OutcomeStopped, r.item.Stopped
-		}
-	} else {
-		do := r.h.conf.Handlers[a.Spec.Handler]
-		r.Call(&x.Completion, func(ctx context.Context) (any, error) { return do(ctx, run) }, run.Stderr)
-	}
-}
-
-// finish completes the run's exit record and queues it for the spool.
-func (r *handlerRun) finish(run *Run, x *spool.Exit, began time.Time) {
-	r.End(&x.Completion, entropy.Duration(r.limit.Load()))
-	r.describe(run, x)
-	ended := time.Now()
-	x.Completion.FinishedAt = ended.UTC()
-	x.Completion.Usage = &entropy.Usage{Wall: entropy.Duration(ended.Sub(began))}
-	joblog.Seal(x, run.dir, r.item.MaxLog, r.item.SpoolsOutput)
-	r.h.ended.put(*x)
-}
-
-// describe adds the handler's output and artifacts to its exit record.
-func (r *handlerRun) describe(run *Run, x *spool.Exit) {
-	c, spec := &x.Completion, &r.item.Assignment.Spec
-	if run.stdout != nil {
-		x.Stdout = run.stdout.Finish()
-		x.Completion.Notes = append(x.Completion.Notes, run.stdout.LeftOut("standard output")...)
-	}
-	if run.stderr != nil {
-		x.Stderr = run.stderr.Finish()
-		x.Completion.Notes = append(x.Completion.Notes, run.stderr.LeftOut("standard error")...)
-	}
-	for _, log := range []*workspace.Log{run.stdout, run.stderr} {
-		if log != nil && log.Failed() != nil {
-			c.Notes = append(c.Notes, "output was lost because the worker could not write the log: "+log.Failed().Error())
-		}
-	}
-	if len(spec.Artifacts) == 0 && !r.h.hasWorkspace(run.AssignmentID) {
-		return // the handler never requested a directory, so it has no artifacts
-	}
-	if err := workspace.Gather(context.Background(), x, spec, workspace.Wanted{Workdir: run.dir.Scratch(), Artifacts: run.dir.Artifacts()}); err != nil {
-		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, handler.Cut(err.Error()), nil
-	}
-}
-
 // collect writes exits to the spool in batches, until the executor is closed.
 func (h *handlers) collect() {
 	for {
-		xs := h.ended.take(h.life, 256)
-		if len(xs) == 0 {
+		runs := h.ended.take(h.life, 256)
+		if len(runs) == 0 {
 			return
 		}
+		xs := make([]spool.Exit, len(runs))
+		for i, r := range runs {
+			xs[i] = r.exit
+		}
+		clear(runs) // the queue's array outlives them
 		h.spoolExits(xs)
 		h.grants.Done(xs...)
 		for i := range xs {
