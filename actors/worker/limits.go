@@ -1,8 +1,10 @@
 package worker
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
@@ -50,4 +52,27 @@ func (l Limits) ProcessesWords() string {
 		return fmt.Sprintf("a job can have %d at once, including threads", n)
 	}
 	return "a job can have any number"
+}
+
+// checkMemoryLimit warns once if the node does not enforce --mem, unless it was configured not to.
+func (n *Node) checkMemoryLimit(ctx context.Context) {
+	if n.exec == nil || !n.conf.Limits.On && !n.conf.Limits.Auto {
+		return
+	}
+	problem := "limits are off, because an earlier release ran jobs in this data directory"
+	if n.conf.Limits.On {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		c, err := n.exec.connected(ctx)
+		if err == nil {
+			problem, err = c.MemoryProblem(ctx)
+		}
+		if err != nil { // an older supervisor does not support this call
+			n.log.Debug("the supervisor did not report whether it enforces memory limits", slog.Any("error", err))
+			return
+		}
+	}
+	if problem != "" && !n.memoryUnenforced.Swap(true) {
+		n.log.Warn("--mem is not enforced on this worker; see entropy worker doctor", slog.String("cause", problem))
+	}
 }

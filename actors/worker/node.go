@@ -63,6 +63,8 @@ type Node struct {
 	updatingActors sync.Mutex  // held by updateActors
 	toldOutdated   atomic.Bool // the latest registration reported an outdated supervisor
 
+	memoryUnenforced atomic.Bool // see Stats.MemoryUnenforced
+
 	drained      atomic.Bool  // Drain was called
 	contact      atomic.Int64 // time of the control plane's last reply, in Unix nanoseconds
 	contactError atomic.Value // a string; see Rules.ContactError
@@ -88,6 +90,9 @@ type Stats struct {
 	Superseded  int64 // delivered results that arrived too late to count
 	Withheld    int64 // heartbeats that were not sent because the executor did not answer
 	Draining    bool
+
+	// MemoryUnenforced reports that jobs can exceed their memory requests, although the configuration did not turn limits off.
+	MemoryUnenforced bool
 }
 
 // New validates the configuration and returns a node, without starting it. It writes nothing to disk.
@@ -355,5 +360,6 @@ func (n *Node) Stats() Stats {
 	spooled, parked := n.out.counts()
 	return Stats{Incarnation: n.directives.incarnation.Load(), Slots: n.conf.Slots, Running: n.slots.used(), Spooled: spooled, Parked: parked,
 		Claimed: n.counters.claimed.Load(), Refused: n.counters.refused.Load(), Delivered: n.counters.delivered.Load(),
-		Replayed: n.counters.replayed.Load(), Superseded: n.counters.superseded.Load(), Withheld: n.counters.withheld.Load(), Draining: n.draining()}
+		Replayed: n.counters.replayed.Load(), Superseded: n.counters.superseded.Load(), Withheld: n.counters.withheld.Load(), Draining: n.draining(),
+		MemoryUnenforced: n.memoryUnenforced.Load()}
 }

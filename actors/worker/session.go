@@ -163,6 +163,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			d := n.describe()
 			d.Inventory = held
 			n.publishRules(life)
+			n.checkMemoryLimit(life)
 			r = &d
 		}
 		ctx, cancel := context.WithTimeout(life, callTimeout)

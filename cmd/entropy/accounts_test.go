@@ -137,8 +137,17 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 	if got := doctorOf(t, b, data); !strings.Contains(got, "warn") || !strings.Contains(got, "admin.token") {
 		t.Errorf("the doctor says %q", got)
 	}
+	if log := r.Log(); strings.Count(log, "--mem is not enforced on this worker") != 1 || !strings.Contains(log, "Limits:  --mem is not enforced") {
+		t.Errorf("a worker without a cgroup must warn once in its log, and in the greeting: %s", log)
+	}
 	if code := r.Stop(syscall.SIGTERM); code != 0 {
 		t.Errorf("SIGTERM: exit %d: %s", code, r.Log())
+	}
+	await.Until(t, "its supervisor ends", func() bool { return len(supervisors(t, data)) == 0 })
+
+	r = serving(testbed.Start(t, as(append(up, "--limits", "off")...)))
+	if code := r.Stop(syscall.SIGTERM); code != 0 || strings.Contains(r.Log(), "--mem") {
+		t.Errorf("with --limits off: exit %d: %s", code, r.Log())
 	}
 	await.Until(t, "its supervisor ends", func() bool { return len(supervisors(t, data)) == 0 })
 }

@@ -245,6 +245,13 @@ func (c *Client) Try(ctx context.Context) (t Trial, err error) {
 	return t, err
 }
 
+// MemoryProblem returns why memory limits cannot be enforced, or "" if they can. Unlike [Client.Try], it starts no process.
+// It enables the cgroup controllers, so call it only if limits are on.
+func (c *Client) MemoryProblem(ctx context.Context) (problem string, err error) {
+	err = c.call(ctx, opMemory, nil, &problem)
+	return problem, err
+}
+
 // Shutdown stops an idle supervisor. It returns CodeConflict if jobs are running.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := c.call(ctx, opShutdown, nil, nil); err != nil && !errors.Is(err, ErrGone) {

@@ -117,6 +117,18 @@ func (s *slots) lacks() (Lack, string) {
 	return LackRights, fmt.Sprintf("%s needs the memory, cpu and pids controllers, but was delegated %q", base, strings.TrimSpace(string(given)))
 }
 
+// memoryProblem is like lacks, but returns "" if cgroups can enforce at least the memory limit.
+func (s *slots) memoryProblem() string {
+	s.mu.Lock()
+	groups := s.cgroups
+	s.mu.Unlock()
+	if groups != nil && groups.enableControllers().Memory {
+		return ""
+	}
+	_, why := s.lacks()
+	return why
+}
+
 // memoryDisabled reports whether the kernel's options turn the memory controller off, as a Raspberry Pi's do.
 func memoryDisabled() bool {
 	options, _ := os.ReadFile("/proc/cmdline") // on error, the caller reports a more general cause

@@ -41,6 +41,7 @@ const (
 	opLonely    = "lonely"
 	opTell      = "tell"
 	opTry       = "try"
+	opMemory    = "memory"
 	opAttach    = "attach" // after the reply, the connection carries tunnel frames
 	opExec      = "exec"   // likewise
 )

@@ -203,6 +203,8 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 	case opTell:
 		s.engine.told.Store(&body)
 		return nil, nil
+	case opMemory:
+		return s.engine.slots.memoryProblem(), nil
 	case opTry:
 		return s.engine.Try(ctx)
 	case opShutdown:

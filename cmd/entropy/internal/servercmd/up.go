@@ -13,7 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/format/human"
-	"github.com/entropy-fabric/entropy/internal/host/systemd"
 )
 
 const upLong = `Run a control plane and one worker in a single process, and print the next steps.
@@ -83,7 +82,7 @@ func up(ctx context.Context, a *cli.App, cc fabric.ControlConfig, wc fabric.Work
 	}
 	if workerErr == nil {
 		// Scripts submit as soon as they see the greeting, so print it only after the worker has registered.
-		workerErr = runWorker(systemd.OnReady(working, func() { greet(a, control, wc) }), wc, allowSleep)
+		workerErr = runWorker(working, wc, allowSleep, func(w *fabric.Worker) { greet(a, control, wc, w) })
 	}
 	stopServing()
 	if err := <-controlEnd; err != nil {
@@ -98,12 +97,15 @@ func workerTokenOf(c *fabric.Control) string {
 
 // greet prints what is running and what to type next, in one write so that no log line
 // can interrupt it. Scripts read the URL from the first line.
-func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig) {
+func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig, w *fabric.Worker) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Entropy is up at %s: a control plane and one worker.\n\n", c.URL())
 	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n", wc.Name, human.Count(wc.Slots, "slot"), c.DataDir())
 	if url := c.BusURL(); url != "" {
 		fmt.Fprintf(&b, "  NATS:    %s\n", url)
+	}
+	if w.Stats().MemoryUnenforced {
+		b.WriteString("  Limits:  --mem is not enforced here; see entropy worker doctor\n")
 	}
 	b.WriteString("\nNext, in another terminal:\n")
 	if c.DataDir() != a.DataDir() {

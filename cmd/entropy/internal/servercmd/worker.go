@@ -275,13 +275,16 @@ func showCode(a *cli.App, c fabric.PairingCode) {
 		cli.Printable(c.ClusterID), c.Server, c.Code)
 }
 
-// runWorker runs a worker until ctx ends.
-func runWorker(ctx context.Context, conf fabric.WorkerConfig, allowSleep bool) error {
+// runWorker runs a worker until ctx ends. It calls onReady, unless that is nil, when the worker has first tried to register.
+func runWorker(ctx context.Context, conf fabric.WorkerConfig, allowSleep bool, onReady func(*fabric.Worker)) error {
 	system.PaceCollector(os.Getenv)
 	system.AddWSLDrivers(os.Getenv)
 	worker, err := fabric.OpenWorker(ctx, conf)
 	if err != nil {
 		return err
+	}
+	if onReady != nil {
+		ctx = systemd.OnReady(ctx, func() { onReady(worker) })
 	}
 	if !allowSleep {
 		running, stop := context.WithCancel(ctx)

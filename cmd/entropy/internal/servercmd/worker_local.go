@@ -32,7 +32,7 @@ func followLocalControl(ctx context.Context, a *cli.App, conf fabric.WorkerConfi
 	given := strings.Replace(conf.Server, "://localhost:", "://127.0.0.1:", 1)
 	url := published()
 	if err != nil || url == "" || url != given && url != strings.Replace(given, "http://", "https://", 1) {
-		return runWorker(ctx, conf, allowSleep)
+		return runWorker(ctx, conf, allowSleep, nil)
 	}
 	for {
 		conf.Server = url
@@ -46,7 +46,7 @@ func followLocalControl(ctx context.Context, a *cli.App, conf fabric.WorkerConfi
 				}
 			}
 		}(url)
-		err := runWorker(session, conf, allowSleep)
+		err := runWorker(session, conf, allowSleep, nil)
 		end(nil)
 		if err != nil || ctx.Err() != nil || !errors.Is(context.Cause(session), errControlMoved) {
 			return err
