@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,6 +49,7 @@ type eventFile struct {
 	sorter      records.Sorter
 	first, last time.Time // the span of the sorted events
 	bytes       int64     // their size
+	ids         []uint64  // for a table that is imported, the sorted hashes of their IDs
 	cut         error     // why the rest of the file could not be read
 }
 
@@ -247,6 +249,9 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 		if f.bytes += int64(len(e.Data)); e.At.After(f.last) {
 			f.last = e.At
 		}
+		if f.o.sends && f.isTable() {
+			f.ids = append(f.ids, hashID(e.ID))
+		}
 		if err := f.sorter.Add(e); err != nil {
 			return err
 		}
@@ -256,6 +261,7 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 		}
 	}
 	f.equal = records.Equals{}
+	slices.Sort(f.ids)
 	return context.Cause(ctx)
 }
 
@@ -263,7 +269,16 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 func inTimeOrder(files []*eventFile) records.Events {
 	all := make([]records.Events, len(files))
 	for i, f := range files {
-		all[i] = f.sorter.Sorted()
+		all[i] = func(yield func(*records.Event, error) bool) {
+			for e, err := range f.sorter.Sorted() {
+				if err == nil {
+					e.Input = i
+				}
+				if !yield(e, err) {
+					return
+				}
+			}
+		}
 	}
 	return records.Merge(all)
 }

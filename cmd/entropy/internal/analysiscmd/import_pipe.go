@@ -4,8 +4,10 @@ import (
 	"context"
 	"io"
 	"os"
+	"slices"
 	"time"
 
+	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
 
@@ -166,6 +168,9 @@ func (b *batch) sendPiped(ctx context.Context, f *eventFile, held []records.Reco
 		}
 		if err := b.begin(ctx, []*eventFile{f}); err != nil {
 			return err
+		}
+		if f.isTable() && slices.ContainsFunc(f.earlier, func(m analysis.Import) bool { return m.Source == f.source() }) {
+			f.a.Notef("%s: a row that has changed since an earlier export counts twice; a file would be checked for such rows, but a pipe is not", f.name)
 		}
 	}
 	for _, rec := range held {

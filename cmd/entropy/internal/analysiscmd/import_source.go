@@ -30,10 +30,10 @@ func (f *eventFile) source() string {
 // spec describes the file, whose mapping has been detected, as an import.
 func (f *eventFile) spec() analysis.ImportSpec {
 	s := analysis.ImportSpec{File: filepath.Base(f.name), Source: f.o.source, Columns: f.look.names}
-	if s.Source == "" && (f.format == records.XES || !f.raw && f.look.columns.time != "") {
+	if s.Source == "" && (f.format == records.XES || f.isTable()) {
 		s.Source, s.DefaultSource = f.source(), true
 	}
-	if l := f.look; !f.raw && l.columns.time != "" {
+	if l := f.look; f.isTable() {
 		s.Mapping = l.columns.byUse()
 		for key, setting := range timeSettings(&l.times) {
 			s.Mapping[key] = cmp.Or(f.o.times[key], *setting)
