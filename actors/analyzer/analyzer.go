@@ -161,7 +161,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 		a.value(&o)
 	}
 	stated, cut := o.Timed, undecided(o.Outcome)
-	own.dates.note(&o)
+	own.noteDates(&o)
 	if o.Least > 0 {
 		o.Latency = max(o.Latency, o.Least)
 	}

@@ -256,7 +256,7 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 	if !own.latest.IsZero() {
 		own.cadence.came(w, o.At.Sub(own.latest), o.At)
 		if !excused && !w.alarmed {
-			own.cadence.watched(own.rhythm.Between(own.latest, o.At))
+			own.cadence.watched(own.rhythm.Between(own.latest, o.At), own.latest, o.At)
 		}
 		if !o.Timed && !excused {
 			o.Latency, o.Timed = o.At.Sub(own.latest), true
@@ -271,7 +271,9 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 	own.latest, w.excused = o.At, time.Time{}
 	own.self.Begin()
 	w.since, w.series, w.level, w.stage, w.reported, w.by, w.alarmed = o.At, own, own, idle, idle, nil, false
-	if e, ok := a.expectNextRun(own, o.At); ok && (w.by != nil || own.cadence.dependable(&own.self, e, isRun)) {
+	e, ok := a.expectNextRun(own, o.At)
+	own.cadence.pausing = ok && w.by == nil && !own.cadence.dependable(&own.self, e, isRun)
+	if ok && (!own.cadence.pausing || own.cadence.settled(o.At)) {
 		w.expect, w.stage = e, expecting
 		a.waits.arm(w, w.after(a.lateAfter(e)))
 	}
@@ -382,8 +384,8 @@ func (a *Analyzer) chanceAt(perDay float64) float64 {
 // certainAt returns the time at which the awaited event will be too late for chance to explain (the stage "certain").
 func (a *Analyzer) certainAt(w *wait) time.Time {
 	at := w.after(max(w.expect.Missing, min(w.expect.Certain(a.chance(w)), maxWaitFactor*w.expect.P99)))
-	if w.of == nil && w.since.Add(w.series.cadence.tolerated).After(at) {
-		return w.since.Add(w.series.cadence.tolerated)
+	if w.of == nil && w.since.Add(w.series.cadence.patience()).After(at) {
+		return w.since.Add(w.series.cadence.patience())
 	}
 	return at
 }
@@ -441,7 +443,7 @@ func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 	default:
 		d.Cases = []string{w.of.id}
 		d.Why = []string{fmt.Sprintf("%s has not come in %s, since %s; half come within %s, 99 %% within %s", a.awaited(w), waited, a.stamp(w.since),
-			detect.Words(w.expect.P50), detect.Words(w.expect.P99))}
+			w.series.words(w.expect.P50), w.series.words(max(w.expect.P99, w.series.resolution())))}
 	}
 	a.found = append(a.found, d)
 }

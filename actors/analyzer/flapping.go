@@ -19,7 +19,18 @@ type cadence struct {
 	// of the gaps since the longest one.
 	span, longest, steady time.Duration
 
+	records []pause       // the gaps that no later one has reached, oldest and so longest first
+	known   time.Duration // the longest gap that raised no alarm, in wall-clock time
+	pausing bool          // the series is not dependable over its whole history
+
 	months months
+}
+
+// pause is a gap between two events.
+type pause struct {
+	length time.Duration
+	span   time.Duration // cadence.span at its end
+	ended  time.Time
 }
 
 // flapSpan is how soon one absence must follow another for a series to be flapping.
@@ -52,11 +63,17 @@ func (c *cadence) came(w *wait, gap time.Duration, at time.Time) {
 	}
 }
 
-// watched adds a gap that raised no alarm to the span, longest and steady statistics.
-func (c *cadence) watched(gap time.Duration) {
+// watched records a gap that raised no alarm. Its length is in active time.
+func (c *cadence) watched(gap time.Duration, from, to time.Time) {
 	if c.span, c.steady = c.span+gap, c.steady+gap; gap > c.longest {
 		c.longest, c.steady = gap, 0
 	}
+	n := len(c.records)
+	for n > 0 && (c.records[n-1].length <= gap || n == keptPauses) {
+		n--
+		gap = max(gap, c.records[n].length)
+	}
+	c.records, c.known = append(c.records[:n], pause{gap, c.span, to}), max(c.known, to.Sub(from))
 }
 
 const (
@@ -69,6 +86,12 @@ const (
 	irregularPauses = 20
 	// leastSchedule is how long regular runs must continue to count as a schedule rather than as a loop in a script.
 	leastSchedule = 10 * time.Minute
+	// leastSettled is how long a series must have gone on after a pause for its later events to be judged on their own.
+	leastSettled = 28 * oneDay
+	// pauseFactor is the multiple of its longest pause after which the absence of such a series raises an alarm.
+	pauseFactor = 2
+	// keptPauses limits cadence.records.
+	keptPauses = 16
 )
 
 // dependable reports whether a series is steady enough for its next event to be expected. People start runs in bursts
@@ -83,4 +106,24 @@ func (c *cadence) dependable(gaps *baseline.Gaps, e baseline.Expectation, isRun 
 		return c.span >= leastSchedule && (c.span/regularPauses >= c.longest || c.steady >= day)
 	}
 	return c.span >= day && c.span/irregularPauses >= c.longest
+}
+
+// settled reports whether a series has been dependable since one of its pauses: for leastSettled, and for much longer
+// than any pause after that one.
+func (c *cadence) settled(now time.Time) bool {
+	for i := 1; i < len(c.records); i++ {
+		if since := c.records[i-1]; now.Sub(since.ended) >= leastSettled && (c.span-since.span)/irregularPauses >= c.records[i].length {
+			return true
+		}
+	}
+	return false
+}
+
+// patience returns the longest absence that raises no alarm, however improbable the learned gaps make it. A series that has
+// only settled may pause again as it did before.
+func (c *cadence) patience() time.Duration {
+	if c.pausing {
+		return max(c.tolerated, pauseFactor*c.known)
+	}
+	return c.tolerated
 }

@@ -103,7 +103,8 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
 	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
-	switch long := r.limit > 0 && o.Latency-s.resolution() > r.limit && !unknowable; {
+	step := s.resolution()
+	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case long && r.past.isRegularPeak(o.At, float64(o.Latency)):
@@ -178,7 +179,7 @@ func (r *runs) conclusive(e *baseline.Expectation, stated bool) bool {
 func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string) {
 	e := s.runs.took.Expectation()
 	d.Entity, d.Step, d.Channel, d.Direction, d.At, d.N, d.Cases = s.name(), s.step, Run, "slower", o.At, e.N, examples(o.Case)
-	d.Why = []string{fmt.Sprintf("slower: %s; usually %s, rarely over %s", what, s.words(e.P50), detect.Words(max(e.P99, s.resolution())))}
+	d.Why = []string{fmt.Sprintf("slower: %s; usually %s, rarely over %s", what, s.words(e.P50), s.words(max(e.P99, s.resolution())))}
 	s.runs.worst = max(o.Latency, s.runs.streak.longest)
 	a.raise(&s.runs.episode, d)
 }

@@ -89,7 +89,7 @@ func (a *Analyzer) stall(w *wait) {
 			s.missed, t.limit = true, w.expect.P99
 			a.raiseStreak(&t.streak, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, Limit: limit, Cases: examples(w.of.id),
 				Why: []string{fmt.Sprintf("%d cases in a row since %s have waited over %s for %s; usually it takes %s",
-					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), detect.Words(w.expect.P50))}})
+					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), w.series.words(w.expect.P50))}})
 		}
 	}
 	w.alarmed = w.alarmed || t.isOpen()
@@ -105,7 +105,7 @@ func (a *Analyzer) jam(w *wait, one *Deviation) {
 	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled,
 		At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
 		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",
-			w.series.crowd.alarms, detect.Words(w.due.Sub(w.since)), a.awaited(w), a.stamp(w.since), detect.Words(w.expect.P50))}})
+			w.series.crowd.alarms, detect.Words(w.due.Sub(w.since)), a.awaited(w), a.stamp(w.since), w.series.words(w.expect.P50))}})
 }
 
 // awaited names the step that a case is waiting for, if one is likelier than all others together.

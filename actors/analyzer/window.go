@@ -324,7 +324,7 @@ func (s *series) knows(w *window, ofWeek bool) bool {
 
 // input pairs a window's counts with the expected distribution, weighting each hour as in the window.
 func (a *Analyzer) input(s *series, w *window, base *baseline.Baseline) detect.Input {
-	in := detect.Input{Counts: make([]float64, sketch.Size), Expected: make([]float64, sketch.Size), Past: s.past}
+	in := detect.Input{Counts: make([]float64, sketch.Size), Expected: make([]float64, sketch.Size), Past: s.past, Resolution: s.resolution()}
 	var byHour [baseline.Hours]float64
 	for _, c := range w.cells {
 		in.Counts[c.bucket] += float64(c.n)

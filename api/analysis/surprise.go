@@ -65,7 +65,7 @@ type ExpectedGap struct {
 	P50     int64   `json:"p50_ms"`
 	P90     int64   `json:"p90_ms"`
 	P99     int64   `json:"p99_ms"`
-	Late    int64   `json:"late_ms"`    // wait after which the event counts as late
+	Late    int64   `json:"late_ms"`    // wait after which the event counts as late; 0 if the step is not awaited
 	Missing int64   `json:"missing_ms"` // wait after which the event counts as missing
 	N       float64 `json:"n"`          // number of observations
 }

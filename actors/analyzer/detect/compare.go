@@ -30,6 +30,9 @@ type Input struct {
 	Expected []float64      // probabilities by bucket, for the hours that the window covers
 	N        float64        // effective sample size of Expected
 	Past     *baseline.Past // earlier normal windows
+
+	// Resolution is a day for durations between dates, and otherwise 0. A change by one such step is no deviation.
+	Resolution time.Duration
 }
 
 // Test is one of the four tests of a window.
@@ -55,6 +58,8 @@ type Result struct {
 	Summary     baseline.Summary `json:"-"` // the caller adds this to Past if the window was normal
 	Counts      []float64        `json:"-"`
 	Expectation []float64        `json:"-"`
+
+	resolution time.Duration
 }
 
 // Quantiles are two points of a distribution of durations.
@@ -76,7 +81,7 @@ var (
 // that the baseline lacks.
 func Compare(in Input) Result {
 	n := sum(in.Counts)
-	r := Result{N: n, Counts: in.Counts, Expectation: in.Expected, P: 1}
+	r := Result{N: n, Counts: in.Counts, Expectation: in.Expected, P: 1, resolution: in.Resolution}
 	if n == 0 {
 		return r
 	}
@@ -96,8 +101,18 @@ func Compare(in Input) Result {
 		r.P = min(r.P, 4*p[i])
 	}
 	r.Material = r.Divergence >= minDivergence || math.Abs(math.Log(r.Ratio)) >= minRatio || math.Abs(r.Entropy-r.Normal) >= minEntropy
+	if r.withinResolution() {
+		r.P, r.Material = 1, false
+	}
 	r.classify()
 	return r
+}
+
+// withinResolution reports whether the median has moved, and the 95th percentile has risen, by one step at most. With
+// dates, a delivery a minute after midnight already takes a day longer.
+func (r *Result) withinResolution() bool {
+	step := r.resolution * 7 / 4 // the buckets of 7 and 8 days are 1.7 days apart, and those of 1 and 3 days 1.9
+	return step > 0 && (interpolated(r.Counts)-interpolated(r.Expectation)).Abs() < step && r.Is.P95-r.Was.P95 < step
 }
 
 // location runs the Mann-Whitney test, treating the observations in one bucket as ties. Under the expected

@@ -58,7 +58,7 @@ func Explain(r *Result) []string {
 	var moved []string
 	for _, c := range Contributions(r, 3) {
 		if math.Abs(c.Is-c.Was) >= 0.02 {
-			moved = append(moved, fmt.Sprintf("%s–%s: %s → %s", Words(c.From), Words(c.To), percent(c.Was), percent(c.Is)))
+			moved = append(moved, fmt.Sprintf("%s: %s → %s", r.rangeWords(c), percent(c.Was), percent(c.Is)))
 		}
 	}
 	if len(moved) > 0 {
@@ -67,23 +67,49 @@ func Explain(r *Result) []string {
 	return why
 }
 
+// rangeWords names a range of durations. With a resolution, it names the first and the last step in the range.
+func (r *Result) rangeWords(c Contribution) string {
+	step := r.resolution
+	if step == 0 {
+		return Words(c.From) + "–" + Words(c.To)
+	}
+	from, to := Rounded(min(c.To, c.From+step-1).Truncate(step), step), Rounded(c.To.Truncate(step), step)
+	if from == to {
+		return to
+	}
+	return from + "–" + to
+}
+
 func headline(r *Result) string {
-	was, is := Words(r.Was.P50), Words(r.Is.P50)
+	words := func(d time.Duration) string { return Rounded(d, r.resolution) }
+	was, is := words(r.Was.P50), words(r.Is.P50)
 	switch r.Channel {
 	case Location:
 		if len(r.Counts) > 0 { // the bounds of buckets are too coarse for a small change
-			was, is = Words(interpolated(r.Expectation)), Words(interpolated(r.Counts))
+			was, is = words(interpolated(r.Expectation)), words(interpolated(r.Counts))
 		}
-		return fmt.Sprintf("%s: the median is now %s, normally %s (× %.2f)", r.Direction, is, was, r.Ratio)
+		text := fmt.Sprintf("%s: the median is now %s, normally %s", r.Direction, is, was)
+		if min(r.Was.P50, r.Is.P50) < r.resolution/2 { // a ratio with 0 means nothing
+			return text
+		}
+		return fmt.Sprintf("%s (× %.2f)", text, r.Ratio)
 	case Spread:
 		return fmt.Sprintf("%s: the 95th percentile is now %s, normally %s; the median is %s (was %s)",
-			r.Direction, Words(r.Is.P95), Words(r.Was.P95), is, was)
+			r.Direction, words(r.Is.P95), words(r.Was.P95), is, was)
 	case Tail:
 		return fmt.Sprintf("the slowest got slower: the 95th percentile is now %s, normally %s; %.0f of %.0f exceed the normal 99th percentile",
-			Words(r.Is.P95), Words(r.Was.P95), r.Tests[3].Score, r.N)
+			words(r.Is.P95), words(r.Was.P95), r.Tests[3].Score, r.N)
 	}
 	return fmt.Sprintf("the times are distributed differently: the median is now %s (was %s), the 95th percentile %s (was %s)",
-		is, was, Words(r.Is.P95), Words(r.Was.P95))
+		is, was, words(r.Is.P95), words(r.Was.P95))
+}
+
+// Rounded is like [Words] for a duration with the given [Input.Resolution].
+func Rounded(d, resolution time.Duration) string {
+	if d < resolution/2 {
+		return "under a day"
+	}
+	return Words(d.Round(resolution))
 }
 
 // Words formats a duration in a single unit, with up to three significant digits.
