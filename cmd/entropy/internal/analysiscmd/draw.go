@@ -168,7 +168,7 @@ func drawGap(b *strings.Builder, name string, g *entropy.ExpectedGap) {
 	}
 	deadline := "late after " + formatMillis(g.Late)
 	if g.Late == 0 {
-		deadline = "but a pause raises no alarm yet: the history is too short for such irregular events"
+		deadline = "but a pause raises no alarm yet: the history is too short for such irregular events, or they belong to cases (--case)"
 	}
 	fmt.Fprintf(b, "%s: median %s, p99 %s, %s\n", name, formatMillis(g.P50), formatMillis(g.P99), deadline)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,10 +37,10 @@ imported, and a rule that you can save and edit.
 To correct a wrong import, repeat it with --replace and the ID from entropy ledger imports ls.
 
 Repeating an import is safe: events that were already imported are skipped. So is a row of a
-file that has changed only in columns that are not analyzed. Identical lines within one file
-count as separate events. Invalid records are kept as dead letters with their line numbers
-(see entropy ledger dead), and the exit code is then 1. If all records at the start of a file
-are invalid, the rest is not sent. For the rules and limits, see
+file that has a key, such as order_id, and has changed only in columns that are not analyzed.
+Identical lines within one file count as separate events. Invalid records are kept as dead
+letters with their line numbers (see entropy ledger dead), and the exit code is then 1. If all
+records at the start of a file are invalid, the rest is not sent. For the rules and limits, see
 docs/analysis/importing-events.md.`
 
 func importCommand(a *cli.App) *cobra.Command {
@@ -223,6 +224,9 @@ func overlapping(files []*eventFile) (groups [][]*eventFile) {
 	return groups
 }
 
+// toleratedSkew is how far in the future an event may lie before the analyzer ignores it.
+const toleratedSkew = 5 * time.Minute
+
 // importGroup sends a pipe, or the merged events of sorted files, as one import.
 func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventFile, replace string, total *importCounts) (err error) {
 	b := &batch{a: a, in: in, total: total, p: a.NewPatience(cli.SendPatience), limit: firstBatch, session: importSession{a: a, in: in, replace: replace}}
@@ -234,6 +238,10 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
 		total.Unfinished += f.unfinished
+		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
+			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
+				f.name, cli.Stamp(&last))
+		}
 	}
 	return b.session.end(ctx, total, err)
 }
@@ -281,8 +289,9 @@ type batch struct {
 	size  int
 	limit int // record limit for the next request
 
-	session   importSession
-	unordered bool // a pipe's events were out of order, and the user was told
+	session    importSession
+	lookalikes int  // rows that may be changed versions of earlier events, but have no key to tell
+	unordered  bool // a pipe's events were out of order, and the user was told
 }
 
 const (

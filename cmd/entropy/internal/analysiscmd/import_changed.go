@@ -6,16 +6,37 @@ import (
 	"encoding/json"
 	"hash/fnv"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // A row's ID is a hash of its bytes, so it changes with any column. The code in this file gives such a row its earlier ID
-// back: a row is an earlier event if the analyzer cannot tell them apart, and no other row of its file is that event.
+// back: a row is an earlier event if they have the same key, such as an order number, and the same analyzed values.
+// Without a key, a changed row cannot be told from a new one, so both are kept and the user is warned.
+
+// keyNames matches the names of columns that identify a row, rather than something that it refers to, such as a product.
+var keyNames = lazyregexp.New(
+	`(?i)^(id|uuid|ref|reference|((purchase|sales)?[._ -]?order|po|delivery|shipment|invoice|ticket|transaction)[._ -]?(id|no|nr|num|number|#)?\.?)$`)
+
+// keyColumns returns the columns that have the name of a key, and a different value in each row of each file's sample.
+func keyColumns(files []*eventFile) (names []string) {
+	for _, name := range files[0].look.names {
+		lacks := func(f *eventFile) bool {
+			return !slices.ContainsFunc(f.look.Fields, func(c field) bool { return c.Name == name && c.Values >= f.look.Records-len(f.look.Broken) })
+		}
+		if keyNames().MatchString(name) && !slices.ContainsFunc(files, lacks) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
 
 // matchedAtOnce is the number of rows that are compared with the ledger together. Simultaneous rows are never split.
 const matchedAtOnce = 20_000
@@ -63,7 +84,11 @@ func (b *batch) matchChanged(ctx context.Context, files []*eventFile) records.Ev
 			}
 			rows = append(rows, e)
 		}
-		flush()
+		if flush() && b.lookalikes > 0 && b.session.replace == "" {
+			b.a.Notef("%s: %s may repeat earlier events with other columns changed, and would then count twice, which can hide or end an alarm; "+
+				"if so, run entropy ledger imports rm %d, and export a unique column named id, or only columns that do not change",
+				files[0].name, human.Count(b.lookalikes, "row"), b.session.ID)
+		}
 	}
 }
 
@@ -83,10 +108,15 @@ func (b *batch) matchRows(ctx context.Context, files []*eventFile, rows []*recor
 		if known.ids[e.ID] {
 			continue
 		}
-		_, seen := analyzed(e.Data)
-		was, found := known.claim(seen, files[e.Input])
+		_, seen := known.identify(e.Data)
+		was, found := version{}, false
+		if seen.key != "" {
+			was, found = known.claim(seen, files[e.Input])
+		}
 		switch {
 		case !found:
+			_, alike := known.claim(rowIdentity{Observation: seen.Observation}, files[e.Input])
+			b.lookalikes += boolToInt(alike)
 			known.add(seen, version{e.ID, e.Data})
 		case b.session.replace != "": // the new columns overwrite the stored ones
 			e.ID, e.Data = was.id, bytes.ReplaceAll(e.Data, []byte(e.ID), []byte(was.id))
@@ -106,14 +136,15 @@ func (b *batch) readStored(ctx context.Context, files []*eventFile, rows []*reco
 			filter.Types = append(filter.Types, prefix)
 		}
 	}
-	known := &knownEvents{ids: map[string]bool{}, alike: map[analyzer.Observation][]version{}, tried: map[claimant]int{}}
+	known := &knownEvents{keys: keyColumns(files), caseID: files[0].look.columns.caseID,
+		ids: map[string]bool{}, alike: map[rowIdentity][]version{}, tried: map[claimant]int{}}
 	for {
 		page, err := cli.Patiently(ctx, b.a, func() (entropy.LedgerPage, error) { return b.in.Ledger(ctx, filter) })
 		if err != nil {
 			return nil, err
 		}
 		for i := range page.Entries {
-			id, seen := analyzed(page.Entries[i].Event)
+			id, seen := known.identify(page.Entries[i].Event)
 			if _, found := slices.BinarySearchFunc(rows, seen.At, func(e *records.Event, at time.Time) int { return e.At.Compare(at) }); found {
 				known.add(seen, version{id, page.Entries[i].Event})
 			}
@@ -124,20 +155,42 @@ func (b *batch) readStored(ctx context.Context, files []*eventFile, rows []*reco
 	}
 }
 
-// analyzed returns an envelope's ID, and all that the analyzer reads of it.
-func analyzed(envelope []byte) (id string, seen analyzer.Observation) {
-	var v entropy.Event
-	_ = json.Unmarshal(envelope, &v) // it has been normalized
-	seen, _ = analyzer.FromEvent(&v)
-	seen.At = v.TS.UTC()
-	return v.ID, seen
+// rowIdentity is what stays the same when a row changes in its other columns.
+type rowIdentity struct {
+	analyzer.Observation
+
+	key string // empty if the row has none
 }
 
 // knownEvents holds the events that a changed row may be.
 type knownEvents struct {
+	keys   []string // see keyColumns
+	caseID string   // the column that is stored as the case, and not as an attribute
+
 	ids   map[string]bool
-	alike map[analyzer.Observation][]version
+	alike map[rowIdentity][]version
 	tried map[claimant]int // how many of the alike events a file has used up
+}
+
+// identify returns an envelope's ID and identity.
+func (k *knownEvents) identify(envelope []byte) (id string, seen rowIdentity) {
+	var v entropy.Event
+	_ = json.Unmarshal(envelope, &v) // it has been normalized
+	seen.Observation, _ = analyzer.FromEvent(&v)
+	seen.At = v.TS.UTC()
+	var attrs map[string]json.RawMessage
+	_ = json.Unmarshal(v.Attrs, &attrs) // there may be none
+	for _, name := range k.keys {
+		value := strings.Trim(string(attrs[name]), `"`)
+		if name == k.caseID {
+			value = v.CorrelationID
+		}
+		if value == "" || value == "null" {
+			return v.ID, rowIdentity{Observation: seen.Observation}
+		}
+		seen.key += value + "\x00"
+	}
+	return v.ID, seen
 }
 
 // version is an event as it was first imported.
@@ -147,16 +200,16 @@ type version struct {
 }
 
 type claimant struct {
-	seen analyzer.Observation
+	seen rowIdentity
 	file *eventFile
 }
 
-func (k *knownEvents) add(seen analyzer.Observation, v version) {
+func (k *knownEvents) add(seen rowIdentity, v version) {
 	k.ids[v.id], k.alike[seen] = true, append(k.alike[seen], v)
 }
 
-// claim returns an event with the given analyzed values that f neither repeats unchanged nor has claimed before.
-func (k *knownEvents) claim(seen analyzer.Observation, f *eventFile) (version, bool) {
+// claim returns an event with the given identity that f neither repeats unchanged nor has claimed before.
+func (k *knownEvents) claim(seen rowIdentity, f *eventFile) (version, bool) {
 	c := claimant{seen, f}
 	for _, v := range k.alike[seen][k.tried[c]:] {
 		if k.tried[c]++; !f.has(v.id) {

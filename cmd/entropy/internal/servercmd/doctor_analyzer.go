@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // examineAnalyzer checks the analyzer's health. It returns nil if the analyzer is disabled.
@@ -33,6 +34,10 @@ func examineAnalyzer(ctx context.Context, service cli.Client) (out []finding) {
 	if n := st.Health.CasesCut; n > 0 {
 		out = append(out, finding{subject, levelWarn, fmt.Sprintf("too many open cases: %d were evicted, so their missing steps are not reported", n),
 			"check that the events of one case share a correlation ID, and that each case has a last step"})
+	}
+	if n := st.Health.Skewed; n > 0 {
+		out = append(out, finding{subject, levelWarn, "ignored " + human.Count(int(n), "event") + " with a time in the future",
+			"check the sender's clock and time zone; for a file, repeat the import with --times zone=ZONE and --replace"})
 	}
 	for _, x := range st.Sources {
 		if x.Silent {
