@@ -53,7 +53,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 		if err := AwaitEvacuation(ctx, a, within, poll); err != nil || a.Global.Output != cli.OutputText {
 			return err
 		}
-		return a.Printf("Worker %s is evacuated. To let it take jobs again, run: entropy worker resume %[1]s\n", id)
+		return a.Printf("Worker %s is evacuated. To end the evacuation, run: entropy worker resume %[1]s\n", id)
 	})
 }
 
