@@ -31,6 +31,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 )
 
 type (
@@ -163,13 +164,19 @@ func (f *Failed) Error() string {
 }
 
 // Wait waits for a job to end and returns it. The error is a [Failed] if the job did not succeed. Wait retries through
-// restarts of the control plane.
+// restarts of the control plane. If a successful job has lost work, such as undeclared files, Wait logs that with [log/slog].
 func Wait(ctx context.Context, h *Handle) (*Job, error) {
 	j, err := h.Wait(ctx)
-	if err == nil && j.State != entropy.Succeeded {
-		err = &Failed{j}
+	if err != nil {
+		return j, err
 	}
-	return j, err
+	if j.State != entropy.Succeeded {
+		return j, &Failed{j}
+	}
+	for _, note := range jobnotes.Of(j) {
+		slog.WarnContext(ctx, "entropy: a job succeeded with a warning", "job", j.ID, "note", note) //nolint:sloglint // a Lab has no logger of its own
+	}
+	return j, nil
 }
 
 // Output runs a job and returns its standard output. If the job fails, it returns both the output and a [Failed]. Long

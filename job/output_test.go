@@ -5,6 +5,7 @@ import (
 	"log"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/entropytest"
@@ -32,4 +33,35 @@ func TestOutputWarnsIfCut(t *testing.T) {
 			t.Errorf("cut = %t: output %q, error %v, log %q", cut, out, err, &logged)
 		}
 	}
+}
+
+func TestWaitLogsNotes(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	lab := entropytest.Serve(t, tile.Handle(func(_ context.Context, s string) (string, error) { return s, nil }))
+	for note, want := range map[string]bool{"left behind and deleted: model.bin": true, "its start was delayed by 3s": false} {
+		h, err := job.Start(t.Context(), noting{lab, note}, job.Spec{Handler: "tile", Payload: []byte(`"a"`)})
+		if err == nil {
+			_, err = job.Wait(t.Context(), h)
+		}
+		if err != nil || strings.Contains(logged.String(), note) != want {
+			t.Errorf("note %q: error %v, log %q", note, err, &logged)
+		}
+	}
+}
+
+// noting is a lab in which every job ends with the same note.
+type noting struct {
+	job.Lab
+	note string
+}
+
+func (l noting) Wait(ctx context.Context, ids []entropy.JobID, timeout time.Duration) ([]*entropy.Job, error) {
+	done, err := l.Lab.Wait(ctx, ids, timeout)
+	for i, j := range done {
+		done[i] = j.Summary()
+		done[i].Attempts = []entropy.Attempt{{Notes: []string{l.note}}}
+	}
+	return done, err
 }

@@ -15,6 +15,7 @@ from .changes import await_files, check_arrived, fetch
 from .edit import edit
 from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
 from .files import File
+from .notes import log_notes
 from .stopped import warn_if_stopped
 from .transport import FIRST_CONTACT, PAUSES, route
 from .values import Duration, read_time, seconds
@@ -269,6 +270,7 @@ class Job:
             warn_if_stopped(self._client, self._info)
             if not over and time.monotonic() >= end:
                 raise TimeoutError("job %s is %s after %g s" % (self.id, self._info["state"], limit))
+        log_notes(self._info)
         return self
 
     def result(self, timeout: Optional[Duration] = None) -> Any:

@@ -1,6 +1,7 @@
 package notices
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -37,5 +38,23 @@ func TestVariablesFromBeforeAnEditAreRedacted(t *testing.T) {
 		Spec: next, Edits: []jobs.SpecEdit{{Change: entropy.SpecChange{Set: next}}}})
 	if got := tail("private-old private-new", hidden); strings.Contains(got, "private") {
 		t.Errorf("the notice shows %q", got)
+	}
+}
+
+// noOutput is a service whose jobs have printed nothing.
+type noOutput struct{ entropy.Service }
+
+func (noOutput) Log(context.Context, entropy.LogQuery) (entropy.LogChunk, error) {
+	return entropy.LogChunk{}, nil
+}
+
+func TestANoticeReportsLostWork(t *testing.T) {
+	var n Notifier
+	n.conf = Config{Service: noOutput{}, Secrets: func(*entropy.Job) ([]string, bool) { return []string{"private"}, true }}
+	j := &entropy.Job{State: entropy.Succeeded, StartedAt: new(noon),
+		Attempts: []entropy.Attempt{{Notes: []string{"left behind and deleted: model.bin, private", "its start was delayed by 3s"}}}}
+	got := strings.Join(n.details(t.Context(), j, map[string]any{}), "\n")
+	if !strings.Contains(got, "Warning: left behind and deleted: model.bin") || strings.Contains(got, "private") || strings.Contains(got, "delayed") {
+		t.Errorf("the notice says %q", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -125,8 +126,8 @@ func headline(j *entropy.Job) string {
 	return "Job " + name + " " + verb
 }
 
-// details returns the message lines with a job's cause of failure, its worker and its last output. It also stores those
-// values in the fields map.
+// details returns the message lines with a job's cause of failure, its worker, its notes and its last output. It also
+// stores those values, except the notes, in the fields map.
 func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[string]any) (lines []string) {
 	secrets, complete := n.secretsOf(j)
 	if j.State != entropy.Succeeded {
@@ -143,6 +144,9 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 	lines, fields["worker"] = append(lines, fmt.Sprintf("Worker: %s (attempt %d)", a.WorkerID, a.Number)), a.WorkerID
 	if !complete {
 		return append(lines, "The output is left out: it may contain a secret that the control plane cannot recognize.")
+	}
+	for _, note := range jobnotes.Of(j) {
+		lines = append(lines, "Warning: "+oneLine(builtin.Redact(strings.TrimPrefix(note, "warning: "), secrets...), maxCause))
 	}
 	for _, stream := range []string{"stdout", "stderr"} {
 		chunk, err := n.conf.Service.Log(ctx, entropy.LogQuery{JobID: j.ID, Stream: stream, Offset: -tailBytes, Limit: tailBytes})

@@ -14,15 +14,6 @@ import (
 // job ran in a copy of its directory, and lists the paths of that copy, one per line.
 const OriginVariable = "SLURM_SHIPPED_FROM"
 
-// Elsewhere begins the note that a job's copy is not at the directory's own path. If the job names that path, the note
-// is a warning instead.
-const Elsewhere = "the job's copy is not at "
-
-// Routine reports whether a job's note is not worth repeating when its files are fetched.
-func Routine(note string) bool {
-	return strings.Contains(note, Elsewhere) && !strings.Contains(note, "warning: "+Elsewhere)
-}
-
 var (
 	// toolVariable matches the variables with which shells and tools find their own files.
 	toolVariable = lazyregexp.New(`^(_.*|(OLD)?PWD|HOME|SHELL|TMPDIR|PS1|HISTFILE|XAUTHORITY|INIT_CWD|BASH_ENV|KUBECONFIG|` +

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 )
 
 // batchStore reads the changes that batch jobs made to a shipped directory, the copy of the working directory that
@@ -113,7 +114,7 @@ func noteFiles(a *cli.App, jobs []*entropy.Job, warnings []string) {
 	}
 	for _, j := range jobs {
 		for i, t := 0, j.LastAttempt(); t != nil && i < len(t.Notes); i++ {
-			if !said[t.Notes[i]] && !shipped.Routine(t.Notes[i]) {
+			if !said[t.Notes[i]] && !jobnotes.Routine(t.Notes[i]) {
 				a.Notef("job %s: %s", cli.JobRef(j), cli.Printable(t.Notes[i]))
 			}
 			said[t.Notes[i]] = true

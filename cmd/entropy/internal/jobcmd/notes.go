@@ -11,8 +11,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/files/shipped"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/jobnotes"
 )
 
 const shownNotes = 8
@@ -23,9 +23,6 @@ func sampledMembers(array *entropy.Job) int {
 	const fewest, timeForEach = 25, 20 * time.Millisecond
 	return max(fewest, min(int(value(array.FinishedAt).Sub(array.CreatedAt)/timeForEach), entropy.MaxBatch))
 }
-
-// workerNotes are phrases of the notes that describe a worker rather than a job's result. Only "entropy job" shows them.
-var workerNotes = []string{"its start was delayed", "HOME exceeded", "it ran without a lock", "it could have outlived its supervisor"}
 
 // notebook collects the notes of finished jobs, for a command that waits for them or fetches their files. Notes that
 // differ only in their numbers are printed once. The notes are optional, so failed requests are ignored.
@@ -86,33 +83,11 @@ func (b *notebook) record(id entropy.JobID, ref string, notes []string, sampled 
 	}
 }
 
-// notesOf returns the notes of a job's last attempt, and those of earlier attempts that affect its result.
-func (b *notebook) notesOf(j *entropy.Job) (notes []string) {
-	started := 0
-	for i := range j.Attempts {
-		t := &j.Attempts[i]
-		if t.StartedAt != nil {
-			started++
-		}
-		for _, note := range t.Notes {
-			if (i == len(j.Attempts)-1 || j.Spec.Checkpoint != nil && strings.Contains(note, "checkpoint")) && !b.omits(j, note) {
-				notes = append(notes, note)
-			}
-		}
-	}
-	runs := max(started, 1+j.Failures+j.Losses) // a listing has only one attempt
-	continues := j.Spec.Checkpoint != nil || j.Spec.Actor
-	if runs > 1 && j.State == entropy.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && !continues {
-		notes = append(notes, fmt.Sprintf("it ran %d times in the same directory, so a file that it appends to may have lines of an earlier attempt", runs))
-	}
-	return notes
-}
-
-// omits reports whether a note is routine, or reaches the user in another way.
-func (b *notebook) omits(j *entropy.Job, note string) bool {
-	has := func(phrase string) bool { return strings.Contains(note, phrase) }
-	return note == j.Message || shipped.Routine(note) || slices.ContainsFunc(workerNotes, has) ||
-		(b.fetched || b.attached) && strings.HasPrefix(note, "warning: ") || b.attached && has("the log keeps the beginning and the end")
+// notesOf returns a job's notes, except those that reach the user in another way.
+func (b *notebook) notesOf(j *entropy.Job) []string {
+	return slices.DeleteFunc(jobnotes.Of(j), func(note string) bool {
+		return (b.fetched || b.attached) && strings.HasPrefix(note, "warning: ") || b.attached && strings.Contains(note, "the log keeps the beginning and the end")
+	})
 }
 
 // missingInputs returns a note for each array of which a job got only some results, because of "--input-from ARRAY:end".

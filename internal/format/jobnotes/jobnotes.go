@@ -1,0 +1,47 @@
+// Package jobnotes selects the notes of a job that report lost work or a doubtful result.
+package jobnotes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// Elsewhere begins the note that a job's copy is not at the directory's own path. If the job names that path, the note
+// is a warning instead.
+const Elsewhere = "the job's copy is not at "
+
+// aboutWorker has phrases of the notes that describe a worker rather than a job's result. Only "entropy job" shows them.
+// The Python client has the same list in notes.py.
+var aboutWorker = []string{"its start was delayed", "HOME exceeded", "it ran without a lock", "it could have outlived its supervisor"}
+
+// Routine reports whether a job's note is not worth repeating when its files are fetched.
+func Routine(note string) bool {
+	return strings.Contains(note, Elsewhere) && !strings.Contains(note, "warning: "+Elsewhere)
+}
+
+// Of returns the notes of a job's last attempt, and those of earlier attempts that affect its result.
+func Of(j *jobs.Job) (notes []string) {
+	started := 0
+	for i := range j.Attempts {
+		t := &j.Attempts[i]
+		if t.StartedAt != nil {
+			started++
+		}
+		for _, note := range t.Notes {
+			has := func(phrase string) bool { return strings.Contains(note, phrase) }
+			current := i == len(j.Attempts)-1 || j.Spec.Checkpoint != nil && has("checkpoint")
+			if current && note != j.Message && !Routine(note) && !slices.ContainsFunc(aboutWorker, has) {
+				notes = append(notes, note)
+			}
+		}
+	}
+	runs := max(started, 1+j.Failures+j.Losses) // a listing has only one attempt
+	continues := j.Spec.Checkpoint != nil || j.Spec.Actor
+	if runs > 1 && j.State == jobs.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && !continues {
+		notes = append(notes, fmt.Sprintf("it ran %d times in the same directory, so a file that it appends to may have lines of an earlier attempt", runs))
+	}
+	return notes
+}
