@@ -170,6 +170,7 @@ def as_completed(jobs: Iterable[Awaited], timeout: Optional[Duration] = None) ->
         items[job.id], waiting[job.id] = item, job
     for job in _as_completed(waiting, timeout):
         item = items[job.id]
+        job.wait()  # it has ended, so this only logs its notes
         if isinstance(item, futures.Future):
             futures.wait([item])  # its result is being fetched
         yield item

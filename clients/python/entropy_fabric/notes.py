@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import re
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,13 +14,9 @@ log = logging.getLogger("entropy_fabric")
 ROUTINE = re.compile(
     "its start was delayed|HOME exceeded|it ran without a lock|it could have outlived its supervisor|(?<!warning: )the job's copy is not at "
 )
-SHOWN = 8  # notes of one job or array
+QUIET = 60.0  # seconds for which a note is not repeated for other jobs
 
-
-@functools.lru_cache(maxsize=1024)
-def _logged(_job: str) -> set[str]:
-    """Returns the notes that were logged for a job or an array, without their numbers."""
-    return set()
+_logged: dict[str, float] = {}  # by the first words of a note, when it was last logged
 
 
 def log_notes(info: Mapping[str, Any]) -> None:
@@ -28,7 +24,9 @@ def log_notes(info: Mapping[str, Any]) -> None:
     if info.get("state") != "succeeded" or not info.get("attempts"):
         return
     for note in info["attempts"][-1].get("notes") or ():
-        logged, key = _logged(info["spec"].get("array", {}).get("of", info["id"])), re.sub(r"\d+", "0", note)
-        if key not in logged and len(logged) < SHOWN and not ROUTINE.search(note):
-            logged.add(key)
-            log.warning("job %s: %s", info.get("number") or info["id"], note)
+        kind, now = " ".join(re.findall("[a-z]+", note)[:4]), time.monotonic()
+        if ROUTINE.search(note) or (kind in _logged and now - _logged[kind] < QUIET):
+            continue
+        _logged[kind] = now
+        text = note.replace("use --here or --artifact", "pass project= or artifacts=")
+        log.warning("job %s: %s (not repeated for other jobs within a minute)", info.get("number") or info["id"], text)

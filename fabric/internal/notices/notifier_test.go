@@ -41,20 +41,32 @@ func TestVariablesFromBeforeAnEditAreRedacted(t *testing.T) {
 	}
 }
 
-// noOutput is a service whose jobs have printed nothing.
-type noOutput struct{ entropy.Service }
+// noOutput is a service with one job, which has printed nothing.
+type noOutput struct {
+	entropy.Service
+	job *entropy.Job
+}
+
+func (s noOutput) Jobs(_ context.Context, f entropy.JobFilter) (page entropy.JobPage, _ error) {
+	if f.States[0] == s.job.State {
+		page.Jobs = append(page.Jobs, s.job)
+	}
+	return page, nil
+}
 
 func (noOutput) Log(context.Context, entropy.LogQuery) (entropy.LogChunk, error) {
 	return entropy.LogChunk{}, nil
 }
 
 func TestANoticeReportsLostWork(t *testing.T) {
-	var n Notifier
-	n.conf = Config{Service: noOutput{}, Secrets: func(*entropy.Job) ([]string, bool) { return []string{"private"}, true }}
-	j := &entropy.Job{State: entropy.Succeeded, StartedAt: new(noon),
+	member := &entropy.Job{State: entropy.Succeeded, StartedAt: new(noon),
 		Attempts: []entropy.Attempt{{Notes: []string{"left behind and deleted: model.bin, private", "its start was delayed by 3s"}}}}
-	got := strings.Join(n.details(t.Context(), j, map[string]any{}), "\n")
-	if !strings.Contains(got, "Warning: left behind and deleted: model.bin") || strings.Contains(got, "private") || strings.Contains(got, "delayed") {
-		t.Errorf("the notice says %q", got)
+	var n Notifier
+	n.conf = Config{Service: noOutput{job: member}, Secrets: func(*entropy.Job) ([]string, bool) { return []string{"private"}, true }}
+	for _, j := range []*entropy.Job{member, {State: entropy.Succeeded, Array: new(entropy.ArraySummary)}} {
+		got, _, err := n.jobText(t.Context(), j)
+		if !strings.Contains(got, "Warning: left behind and deleted: model.bin") || strings.Contains(got, "private") || strings.Contains(got, "delayed") {
+			t.Errorf("the notice says %q (error: %v)", got, err)
+		}
 	}
 }

@@ -75,7 +75,7 @@ func (n *Notifier) jobText(ctx context.Context, j *entropy.Job) (string, map[str
 		lines, fields["schedule"] = append(lines, "Schedule: "+oneLine(schedule, maxCause)), schedule
 	}
 	if j.Array != nil {
-		fields["members"] = j.Array.States
+		fields["members"], lines = j.Array.States, append(lines, n.memberWarnings(ctx, j.ID)...)
 		page, err := n.conf.Service.Jobs(ctx, entropy.JobFilter{Array: j.ID, States: []entropy.State{entropy.Failed}, Limit: 1})
 		if err != nil {
 			return "", nil, err
@@ -145,9 +145,7 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 	if !complete {
 		return append(lines, "The output is left out: it may contain a secret that the control plane cannot recognize.")
 	}
-	for _, note := range jobnotes.Of(j) {
-		lines = append(lines, "Warning: "+oneLine(builtin.Redact(strings.TrimPrefix(note, "warning: "), secrets...), maxCause))
-	}
+	lines = append(lines, n.warnings(j)...)
 	for _, stream := range []string{"stdout", "stderr"} {
 		chunk, err := n.conf.Service.Log(ctx, entropy.LogQuery{JobID: j.ID, Stream: stream, Offset: -tailBytes, Limit: tailBytes})
 		if err != nil {
@@ -157,6 +155,30 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 		}
 	}
 	return lines
+}
+
+// warnings returns a line for each note about lost work. It returns none if they might show a secret.
+func (n *Notifier) warnings(j *entropy.Job) (lines []string) {
+	secrets, complete := n.secretsOf(j)
+	if !complete {
+		return nil
+	}
+	for _, note := range jobnotes.Of(j) {
+		lines = append(lines, "Warning: "+oneLine(builtin.Redact(strings.TrimPrefix(note, "warning: "), secrets...), maxCause))
+	}
+	return lines
+}
+
+// memberWarnings returns the warnings of one of an array's last successful members. They are optional, so it ignores errors.
+func (n *Notifier) memberWarnings(ctx context.Context, array entropy.JobID) []string {
+	const searched = 100
+	page, _ := n.conf.Service.Jobs(ctx, entropy.JobFilter{Array: array, States: []entropy.State{entropy.Succeeded}, Limit: searched})
+	for _, m := range page.Jobs {
+		if lines := n.warnings(m); len(lines) > 0 {
+			return append([]string{"One successful member with warnings: " + string(m.ID)}, lines...)
+		}
+	}
+	return nil
 }
 
 var secretName = lazyregexp.New(`(?i)secret|token|passw|credential|key`)

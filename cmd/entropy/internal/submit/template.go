@@ -49,7 +49,7 @@ func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	if sub.Spec.Here != nil && sub.Spec.Project != nil {
 		a.Notef("each run in a copy starts from the files as they are now; to send edits or fetched results, update the schedule with --here")
 	} else if len(files) > 0 {
-		a.Notef("each run uses the uploaded files as they are now; after an edit, send them again with entropy schedule update")
+		a.Notef("each run uses the uploaded files as they are now; after an edit, repeat this command as entropy schedule update")
 	}
 	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
 	return uploadScheduled(ctx, a, spec, files)
