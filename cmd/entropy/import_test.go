@@ -48,10 +48,6 @@ func (in *inbox) BeginImport(context.Context, analysis.ImportSpec) (analysis.Imp
 
 func (in *inbox) Imports(context.Context, int64) ([]analysis.Import, error) { return nil, nil }
 
-func (in *inbox) Ledger(context.Context, entropy.LedgerFilter) (entropy.LedgerPage, error) {
-	return entropy.LedgerPage{}, nil
-}
-
 func importBench(t *testing.T, content, name string) (*bench, *inbox, string) {
 	t.Helper()
 	b, in := newBench(t), new(inbox)

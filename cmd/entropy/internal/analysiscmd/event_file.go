@@ -9,7 +9,6 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -49,7 +48,6 @@ type eventFile struct {
 	sorter      records.Sorter
 	first, last time.Time // the span of the sorted events
 	bytes       int64     // their size
-	ids         []uint64  // for a table that is imported, the sorted hashes of their IDs
 	cut         error     // why the rest of the file could not be read
 }
 
@@ -206,7 +204,11 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 	if rec.Wrong != "" {
 		return e
 	}
-	switch o, kept, err := f.normalize(rec.Data, e.Equal); {
+	o, kept, err := f.normalize(rec.Data, e.Equal)
+	if err == nil && kept && f.look.columns.key != "" {
+		err = f.identify(&o, rec.Data)
+	}
+	switch {
 	case err == nil && kept:
 		if place(e, &o.Event); !f.raw {
 			e.Data = o.Body
@@ -243,14 +245,15 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 		if e == nil {
 			continue
 		}
+		if e.Wrong == errRepeatedKey.Error() {
+			return cli.Usagef("%s, line %d: %v (%s)", f.name, e.Line, errRepeatedKey, f.look.columns.key).
+				WithHint("name all the columns that identify a row, as in --key order,line, or remove the repeated row")
+		}
 		if !e.At.IsZero() && (f.first.IsZero() || e.At.Before(f.first)) {
 			f.first = e.At
 		}
 		if f.bytes += int64(len(e.Data)); e.At.After(f.last) {
 			f.last = e.At
-		}
-		if f.o.sends && f.isTable() {
-			f.ids = append(f.ids, hashID(e.ID))
 		}
 		if err := f.sorter.Add(e); err != nil {
 			return err
@@ -261,7 +264,6 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 		}
 	}
 	f.equal = records.Equals{}
-	slices.Sort(f.ids)
 	return context.Cause(ctx)
 }
 
@@ -269,16 +271,7 @@ func (f *eventFile) sort(ctx context.Context, files int) error {
 func inTimeOrder(files []*eventFile) records.Events {
 	all := make([]records.Events, len(files))
 	for i, f := range files {
-		all[i] = func(yield func(*records.Event, error) bool) {
-			for e, err := range f.sorter.Sorted() {
-				if err == nil {
-					e.Input = i
-				}
-				if !yield(e, err) {
-					return
-				}
-			}
-		}
+		all[i] = f.sorter.Sorted()
 	}
 	return records.Merge(all)
 }

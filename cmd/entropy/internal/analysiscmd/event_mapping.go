@@ -166,6 +166,10 @@ func (f *eventFile) chooseColumns() error {
 	case o.suffix == "" && o.columns.time != "":
 		l.keepNames(&c, o.columns)
 	}
+	var err error
+	if c.key, err = f.chooseKey(); err != nil {
+		return err
+	}
 	config.Rules = append([]ingest.Rule{c.rule(f.source())}, config.Rules...)
 	if l.first == "" && cmp.Or(o.times["first"], o.times["format"], config.Times.First, config.Times.Format) == "" {
 		l.first = l.order()
@@ -261,6 +265,9 @@ func (f *eventFile) noteMapping() {
 		}
 		if note(text); l.inherited != "" {
 			note(l.inherited)
+		}
+		if l.columns.key != "" {
+			note("rows are identified by " + l.columns.key + "; other columns are stored only if they are analyzed")
 		}
 		if names := l.unused(); len(names) > 0 {
 			note("not analyzed: " + cli.Shorten(strings.Join(names, ", "), 400))

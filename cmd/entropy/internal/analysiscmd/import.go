@@ -34,13 +34,16 @@ Records from a pipe that stays open are sent within a second, and on SIGINT or S
 --look imports nothing. It shows the detected format, the first events as they would be
 imported, and a rule that you can save and edit.
 
+If rows can change between exports, give the source's first import --key with the columns that
+identify a row, such as an order number. Each key then counts once. Add --replace matching to
+accept corrections, such as a new date.
+
 To correct a wrong import, repeat it with --replace and the ID from entropy ledger imports ls.
 
-Repeating an import is safe: events that were already imported are skipped. So is a row of a
-file that has a key, such as order_id, and has changed only in columns that are not analyzed.
-Identical lines within one file count as separate events. Invalid records are kept as dead
-letters with their line numbers (see entropy ledger dead), and the exit code is then 1. If all
-records at the start of a file are invalid, the rest is not sent. For the rules and limits, see
+Repeating an import is safe: events that were already imported are skipped. Identical lines
+within one file count as separate events. Invalid records are kept as dead letters with their
+line numbers (see entropy ledger dead), and the exit code is then 1. If all records at the
+start of a file are invalid, the rest is not sent. For the rules and limits, see
 docs/analysis/importing-events.md.`
 
 func importCommand(a *cli.App) *cobra.Command {
@@ -52,6 +55,7 @@ func importCommand(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.format, "format", "", "input `FORMAT`: csv, json, jsonl, xes or syslog (default: detected)")
 	o.register(f, "")
+	f.StringVar(&o.columns.key, "key", "", "`FIELDS` that identify a row, separated by commas (default: the source's earlier key, or the whole row)")
 	f.StringVar(&replace, "replace", "", "replace the import with this `ID`; \"matching\" only overwrites the events that have the same IDs")
 	f.BoolVar(&look, "look", false, "preview the file's format, fields and events without importing it")
 	return a.Command(c, func(ctx context.Context, args []string) error {
@@ -110,7 +114,6 @@ type importCounts struct {
 	Imports   []int64 `json:"imports,omitempty"`
 
 	Unfinished int `json:"unfinished,omitempty"` // records with a start but no end, which are not sent
-	Changed    int `json:"changed,omitempty"`    // rows that differ from an earlier event only in columns that are not analyzed
 
 	conflict error         // explains the first different record
 	groups   []reasonGroup // dead letters, grouped by reason
@@ -132,9 +135,6 @@ func (t *importCounts) String() string {
 	}
 	if t.Unfinished > 0 {
 		text += fmt.Sprintf(", %d skipped because they have no end time yet", t.Unfinished)
-	}
-	if t.Changed > 0 {
-		text += fmt.Sprintf("; %d matched earlier events except in columns that are not analyzed", t.Changed)
 	}
 	return text
 }
@@ -233,7 +233,14 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	if files[0].piped {
 		err = b.importPipe(ctx, files[0])
 	} else if err = b.begin(ctx, files); err == nil {
+		if replace == "" {
+			b.overlap = readOverlap(ctx, in, files)
+		}
 		err = b.sendSorted(ctx, files)
+	}
+	if n := b.overlap.countChanged(); n > 0 && err == nil {
+		a.Notef("%s: %d rows seem to have changed since an earlier export; each now counts twice, which can hide or end an alarm; "+
+			"if so, run entropy ledger imports rm %d, and see --key in entropy help import", b.file, n, b.session.ID)
 	}
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
@@ -253,9 +260,10 @@ func (b *batch) sendSorted(ctx context.Context, files []*eventFile) error {
 	}
 	bar := b.a.NewProgress(len(files), size)
 	defer bar.Clear()
-	for e, err := range b.matchChanged(ctx, files) {
+	for e, err := range inTimeOrder(files) {
 		if err == nil {
 			bar.Add(0, int64(len(e.Data)))
+			b.overlap.note(e)
 			err = b.add(ctx, e)
 		}
 		if err != nil {
@@ -289,9 +297,9 @@ type batch struct {
 	size  int
 	limit int // record limit for the next request
 
-	session    importSession
-	lookalikes int  // rows that may be changed versions of earlier events, but have no key to tell
-	unordered  bool // a pipe's events were out of order, and the user was told
+	session   importSession
+	overlap   overlap
+	unordered bool // a pipe's events were out of order, and the user was told
 }
 
 const (

@@ -124,6 +124,9 @@ func (f *eventFile) completePreview() error {
 	text, err := yaml.Marshal(ruleText(&config))
 	o.rules, o.columns, o.times, o.source = f.source()+".yaml", columns{}, nil, ""
 	l.Rules, l.edit = string(text), "save the rule below as "+o.rules+", edit it, then run: "+o.command(f.name)
+	if l.columns.key != "" {
+		l.edit = "a rule needs an id in place of --key; " + l.edit
+	}
 	return err
 }
 

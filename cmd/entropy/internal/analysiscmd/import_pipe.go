@@ -169,8 +169,8 @@ func (b *batch) sendPiped(ctx context.Context, f *eventFile, held []records.Reco
 		if err := b.begin(ctx, []*eventFile{f}); err != nil {
 			return err
 		}
-		if f.isTable() && slices.ContainsFunc(f.earlier, func(m analysis.Import) bool { return m.Source == f.source() }) {
-			f.a.Notef("%s: a row that has changed since an earlier export counts twice; a file would be checked for such rows, but a pipe is not", f.name)
+		if f.isTable() && f.look.columns.key == "" && slices.ContainsFunc(f.earlier, func(m analysis.Import) bool { return m.Source == f.source() }) {
+			f.a.Notef("%s: a row that has changed since an earlier export counts twice, because the source has no --key", f.name)
 		}
 	}
 	for _, rec := range held {

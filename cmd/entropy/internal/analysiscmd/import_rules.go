@@ -47,6 +47,8 @@ type columns struct {
 	measures
 
 	time, step, caseID, entity string
+
+	key string // the columns that identify a row, separated by commas; they may have another use too
 }
 
 // kind derives an entity kind from a column name: "order_id" becomes "order".
@@ -82,7 +84,9 @@ func (c columns) rule(of string) ingest.Rule {
 	if c.entity != "" && c.entity != noColumn {
 		r.Entity, r.Drop = kind(c.entity)+":{"+c.entity+"}", append(r.Drop, c.entity)
 	}
-	c.addTo(&r)
+	if c.addTo(&r); c.key != "" {
+		c.keepOnlyKey(&r)
+	}
 	slices.Sort(r.Drop)
 	r.Drop = slices.Compact(r.Drop)
 	return r
@@ -174,6 +178,7 @@ func (o *importOptions) setTimes(t *ingest.Times) error {
 // command returns the command that imports a file with these options.
 func (o *importOptions) command(file string) string {
 	words, flags := []string{"entropy", "import"}, o.columns.byUse()
+	flags["key"] = o.columns.key
 	maps.Copy(flags, map[string]string{"format": o.format, "encoding": o.encoding, "separator": o.separator, "normalize": o.rules, "source": o.source})
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		if flags[name] != "" {

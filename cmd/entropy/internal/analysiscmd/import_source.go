@@ -27,6 +27,9 @@ func (f *eventFile) source() string {
 	return kind(base)
 }
 
+// isTable reports whether the file is mapped by its columns, rather than by rules.
+func (f *eventFile) isTable() bool { return !f.raw && f.look.columns.time != "" }
+
 // spec describes the file, whose mapping has been detected, as an import.
 func (f *eventFile) spec() analysis.ImportSpec {
 	s := analysis.ImportSpec{File: filepath.Base(f.name), Source: f.o.source, Columns: f.look.names}
@@ -35,6 +38,7 @@ func (f *eventFile) spec() analysis.ImportSpec {
 	}
 	if l := f.look; f.isTable() {
 		s.Mapping = l.columns.byUse()
+		s.Mapping["key"] = l.columns.key
 		for key, setting := range timeSettings(&l.times) {
 			s.Mapping[key] = cmp.Or(f.o.times[key], *setting)
 		}

@@ -20,7 +20,6 @@ type Event struct {
 	Record
 
 	File  string
-	Input int // position of its file among those that are merged
 	Row   int // position among the file's records
 	Equal int // number of identical records before it
 	ID    string
