@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy"
 )
 
 // Elsewhere begins the note that a job's copy is not at the directory's own path. If the job names that path, the note
@@ -23,7 +23,7 @@ func Routine(note string) bool {
 }
 
 // Of returns the notes of a job's last attempt, and those of earlier attempts that affect its result.
-func Of(j *jobs.Job) (notes []string) {
+func Of(j *entropy.Job) (notes []string) {
 	started := 0
 	for i := range j.Attempts {
 		t := &j.Attempts[i]
@@ -40,7 +40,7 @@ func Of(j *jobs.Job) (notes []string) {
 	}
 	runs := max(started, 1+j.Failures+j.Losses) // a listing has only one attempt
 	continues := j.Spec.Checkpoint != nil || j.Spec.Actor
-	if runs > 1 && j.State == jobs.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && !continues {
+	if runs > 1 && j.State == entropy.Succeeded && (j.Spec.Here != nil || j.Spec.Cwd != "") && !continues {
 		notes = append(notes, fmt.Sprintf("it ran %d times in the same directory, so a file that it appends to may have lines of an earlier attempt", runs))
 	}
 	return notes

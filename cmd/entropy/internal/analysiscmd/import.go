@@ -197,6 +197,9 @@ func prepareImports(ctx context.Context, a *cli.App, in cli.Client, files []*eve
 		if err := f.detectFor(ctx, in, f.records(ctx)); err != nil {
 			return err
 		}
+		if replace == replaceMatching && len(files) > 1 && f.look.columns.key != "" {
+			return cli.Usagef("--replace matching cannot tell which file has the newest version of a row").WithHint("import the files one at a time, oldest first")
+		}
 		if err := f.sort(ctx, len(files)); err != nil {
 			return err
 		}

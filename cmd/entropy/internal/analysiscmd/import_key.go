@@ -78,7 +78,7 @@ func (f *eventFile) identify(o *entropy.Observation, record []byte) error {
 		if value == "" || value == "null" {
 			return fmt.Errorf("its key %s is empty", name)
 		}
-		key += "\x00" + strings.TrimLeft(value, "0") // spreadsheets drop leading zeros
+		key += "\x00" + strings.TrimLeft(strings.TrimSuffix(value, ".0"), "0") // tools rewrite 007 as 7 or 7.0
 	}
 	if f.equal.Next([]byte(key)) > 0 {
 		return errRepeatedKey

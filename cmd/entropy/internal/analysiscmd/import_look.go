@@ -125,7 +125,7 @@ func (f *eventFile) completePreview() error {
 	o.rules, o.columns, o.times, o.source = f.source()+".yaml", columns{}, nil, ""
 	l.Rules, l.edit = string(text), "save the rule below as "+o.rules+", edit it, then run: "+o.command(f.name)
 	if l.columns.key != "" {
-		l.edit = "a rule needs an id in place of --key; " + l.edit
+		l.edit = strings.Replace(l.edit, "edit it", "give it an id in place of --key", 1)
 	}
 	return err
 }

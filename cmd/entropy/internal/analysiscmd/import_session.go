@@ -134,6 +134,7 @@ func (s *importSession) compare(ctx context.Context) error {
 	earlier, _ := s.in.Imports(ctx, s.ID) // without the list, the advice is still safe
 	for i := range earlier {
 		switch m, n := &earlier[i], s.shared[earlier[i].ID]; {
+		case m.Mapping["key"] != "": // its IDs do not depend on how a file is read, so matching corrects everything
 		case m.ID == s.differsFrom && n >= m.Events:
 			advice = fmt.Sprint(m.ID)
 		case n >= m.Events && n > 0 && m.File == s.File && s.DefaultSource && m.Source != s.Source:

@@ -47,13 +47,14 @@ func (f *eventFile) spec() analysis.ImportSpec {
 	return s
 }
 
-// inherit completes the flags' columns, and the time settings, from the source's last import that had the file's fields.
+// inherit completes the flags' columns, and the time settings, from the source's last import that had the file's fields, or a key.
 // Detection alone depends on the values, so a small export could start other series. With --time, only the outcome, duration
 // and value are inherited.
 func (f *eventFile) inherit(times *ingest.Times) columns {
 	l, c := f.look, f.o.columns
 	i := slices.IndexFunc(f.earlier, func(m analysis.Import) bool {
-		return m.Source == f.source() && m.Mapping != nil && !slices.ContainsFunc(l.names, func(name string) bool { return !slices.Contains(m.Columns, name) })
+		added := slices.ContainsFunc(l.names, func(name string) bool { return !slices.Contains(m.Columns, name) })
+		return m.Source == f.source() && m.Mapping != nil && (!added || m.Mapping["key"] != "")
 	})
 	if i < 0 {
 		return c
