@@ -12,7 +12,8 @@ log = logging.getLogger("entropy_fabric")
 
 # Notes that describe the worker rather than the result, as in the Go package jobnotes.
 ROUTINE = re.compile(
-    "its start was delayed|HOME exceeded|it ran without a lock|it could have outlived its supervisor|(?<!warning: )the job's copy is not at "
+    "its start was delayed|HOME exceeded|it ran without a lock|it could have outlived its supervisor"
+    "|(?<!warning: )the job's copy is not at "
 )
 QUIET = 60.0  # seconds for which a note is not repeated for other jobs
 
