@@ -109,7 +109,7 @@ func TestWipedStoreIsRebuilt(t *testing.T) {
 // missing events without duplicating the others.
 func TestOneStreamIsRebuilt(t *testing.T) {
 	t.Parallel()
-	b := start(t, Config{})
+	b := start(t, Config{watchEvery: time.Hour}) // the health check would take a slow deletion for damage, and restart the server
 	must(t, relay(t.Context(), NewSink(b, epoch(1)), 600, 100))
 	must(t, b.js.DeleteStream(t.Context(), StreamResult))
 	must(t, b.ensure(t.Context()))
