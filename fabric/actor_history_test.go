@@ -7,8 +7,12 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/storagerows"
 	"github.com/entropy-fabric/entropy/job"
 )
+
+// Filling the default allowance takes a quarter of an hour under the race detector.
+func init() { storagerows.UnprunedAllowance = 8 << 20 }
 
 // largeValue takes 120 KiB in the journal, whose encoding doubles bytes that are not ASCII.
 var largeValue = strings.Repeat("é", 30<<10)
@@ -65,7 +69,7 @@ func TestOldStatesAwaitPrune(t *testing.T) {
 	if entropy.ErrorCode(err) != entropy.CodeOverloaded {
 		t.Errorf("an actor that is not persistent must be told to wait, got %v", err)
 	}
-	l.wantUnpruned(64, 64)
+	l.wantUnpruned(8, 8)
 	l.pruneAfter(11, "a")
 	close(pruned)
 	l.must(<-results)
@@ -75,7 +79,7 @@ func TestOldStatesAwaitPrune(t *testing.T) {
 
 // The actor fills the journal with replaced timers, which no total in its record includes.
 func TestNamedActorContinuesAfterPrune(t *testing.T) {
-	const turns = 60
+	const turns = 10
 	kind := job.DefineActor[int, string]("watchdog", job.With(func(s *job.Spec) { s.Retry.MaxAttempts = 1 }))
 	l := newAgingLab(t, kind.Handle(func(turn *job.Turn, n *int, _ string) (any, error) {
 		for _, name := range "0123456789" {
@@ -97,7 +101,7 @@ func TestNamedActorContinuesAfterPrune(t *testing.T) {
 	l.start()
 	l.connect()
 	l.wantPruneAdvice(ann.Ask(l.ctx, l.client, "", &n))
-	l.wantUnpruned(64, 67)
+	l.wantUnpruned(8, 11)
 	l.pruneAfter(11, j.ID)
 	l.reopen()
 	l.ok(l.client.Release(l.ctx, j.ID, entropy.Operation{}))
@@ -105,5 +109,5 @@ func TestNamedActorContinuesAfterPrune(t *testing.T) {
 	if l.must(ann.Ask(l.ctx, l.client, "", &n)); n != turns+1 {
 		t.Errorf("the count is %d, want %d", n, turns+1)
 	}
-	l.wantUnpruned(1, 10)
+	l.wantUnpruned(1, 7)
 }

@@ -7,6 +7,10 @@ package storagerows
 
 import "context"
 
+// UnprunedAllowance is how many bytes of a tenant's records may await a prune, however small its quota. It is the size of
+// a full mailbox. Only tests change it, before they start a control plane.
+var UnprunedAllowance int64 = 64 << 20
+
 // Row is a key and its JSON value. The key of a job or an action is its entity ID.
 type Row struct {
 	Key, Value string // saving an empty value deletes the row

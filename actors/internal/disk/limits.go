@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/storagerows"
 )
 
 // limits are a tenant's MaxDisk and MaxStorage in bytes. 0 means no limit.
@@ -38,7 +39,7 @@ func (l limits) check(c *usage, w *write) error {
 		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %s of its %s%s%s",
 			l.tenant, human.Size(c.total()), human.Size(l.disk), describe(c.parts()), more).
 			WithHint("see what uses the space with: entropy files usage --tenant %s", l.tenant)
-	case l.disk > 0 && w.journaled && c.Unpruned > max(l.disk, entropy.MaxMailboxBytes):
+	case l.disk > 0 && w.journaled && c.Unpruned > max(l.disk, storagerows.UnprunedAllowance):
 		// Without this limit, a tenant could fill the disk by saving states, or by alternately sending and deleting data.
 		return entropy.Errorf(entropy.CodeTooLarge,
 			"disk quota exceeded: the journal holds %s of tenant %s's actor history, finished actions and deleted records until an operator prunes them",
