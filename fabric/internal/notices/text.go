@@ -159,11 +159,15 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 
 // warnings returns a line for each note about lost work. It returns none if they might show a secret.
 func (n *Notifier) warnings(j *entropy.Job) (lines []string) {
+	notes := jobnotes.Of(j)
+	if len(notes) == 0 {
+		return nil
+	}
 	secrets, complete := n.secretsOf(j)
 	if !complete {
 		return nil
 	}
-	for _, note := range jobnotes.Of(j) {
+	for _, note := range notes {
 		lines = append(lines, "Warning: "+oneLine(builtin.Redact(strings.TrimPrefix(note, "warning: "), secrets...), maxCause))
 	}
 	return lines
