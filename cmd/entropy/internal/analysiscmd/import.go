@@ -197,8 +197,9 @@ func prepareImports(ctx context.Context, a *cli.App, in cli.Client, files []*eve
 		if err := f.detectFor(ctx, in, f.records(ctx)); err != nil {
 			return err
 		}
-		if replace == replaceMatching && len(files) > 1 && f.look.columns.key != "" {
-			return cli.Usagef("--replace matching cannot tell which file has the newest version of a row").WithHint("import the files one at a time, oldest first")
+		if replace != "" && len(files) > 1 && f.look.columns.key != "" {
+			return cli.Usagef("--replace cannot tell which file has the newest version of a row").
+				WithHint("import the files one at a time, oldest first; use --replace matching for all but the first")
 		}
 		if err := f.sort(ctx, len(files)); err != nil {
 			return err
@@ -248,6 +249,9 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
 		total.Unfinished += f.unfinished
+		if f.unfinished > 0 && f.previous.At.IsZero() && !f.sourceExists() {
+			a.Notef("%s has no finished row, so source %s has saved no settings; repeat these flags with its next export", f.name, f.source())
+		}
 		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
 			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
 				f.name, cli.Stamp(&last))

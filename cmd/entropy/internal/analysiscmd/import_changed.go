@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
@@ -30,11 +29,21 @@ type overlap struct {
 	added  map[rowKey]int    // the export's other events, for the keys of stored events
 }
 
+// mayRepeatRows reports whether a row of the file could be stored again because it has changed.
+func (f *eventFile) mayRepeatRows() bool {
+	return f.isTable() && f.look.columns.key == "" && f.sourceExists()
+}
+
+// noteUnchecked warns that the file's rows cannot be compared with all the stored ones.
+func (f *eventFile) noteUnchecked() {
+	f.a.Notef("%s: a row that has changed since an earlier export counts twice, because the source has no --key", f.name)
+}
+
 // readOverlap reads the events that earlier exports of a table supplied for the period that the files cover.
+// It prints a warning if it cannot read them all.
 func readOverlap(ctx context.Context, in cli.Client, files []*eventFile) (o overlap) {
 	source := files[0].source()
-	if !files[0].isTable() || files[0].look.columns.key != "" ||
-		!slices.ContainsFunc(files[0].earlier, func(m analysis.Import) bool { return m.Source == source }) {
+	if !files[0].mayRepeatRows() {
 		return o
 	}
 	last := slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) }).last
@@ -54,9 +63,10 @@ func readOverlap(ctx context.Context, in cli.Client, files []*eventFile) (o over
 			}
 		}
 		if filter.After = page.Next; len(page.Entries) < filter.Limit {
-			break
+			return o
 		}
 	}
+	files[0].noteUnchecked()
 	return o
 }
 

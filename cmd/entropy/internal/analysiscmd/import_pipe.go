@@ -4,10 +4,8 @@ import (
 	"context"
 	"io"
 	"os"
-	"slices"
 	"time"
 
-	"github.com/entropy-fabric/entropy/api/analysis"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
 
@@ -169,8 +167,8 @@ func (b *batch) sendPiped(ctx context.Context, f *eventFile, held []records.Reco
 		if err := b.begin(ctx, []*eventFile{f}); err != nil {
 			return err
 		}
-		if f.isTable() && f.look.columns.key == "" && slices.ContainsFunc(f.earlier, func(m analysis.Import) bool { return m.Source == f.source() }) {
-			f.a.Notef("%s: a row that has changed since an earlier export counts twice, because the source has no --key", f.name)
+		if f.mayRepeatRows() {
+			f.noteUnchecked()
 		}
 	}
 	for _, rec := range held {

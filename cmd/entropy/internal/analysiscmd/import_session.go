@@ -140,7 +140,7 @@ func (s *importSession) compare(ctx context.Context) error {
 		case n >= m.Events && n > 0 && m.File == s.File && s.DefaultSource && m.Source != s.Source:
 			s.a.Notef("these events keep the source %s of import %d; to change it, repeat this command with --replace %[2]d", cli.Printable(m.Source), m.ID)
 		case n > 0 && n < m.Events && m.File == s.File && m.File != "-" && len(s.shared) == 1: // another encoding or rule can change the IDs
-			s.a.Notef("import %d of %s has other events (%d), which stay; if they are wrong, repeat this command with --replace %[1]d",
+			s.a.Notef("import %d of %s has other events (%d), which stay; if this file is a corrected copy of that one, --replace %[1]d deletes them",
 				m.ID, cli.Printable(m.File), m.Events-n)
 		}
 	}

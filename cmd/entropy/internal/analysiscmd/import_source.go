@@ -27,6 +27,11 @@ func (f *eventFile) source() string {
 	return kind(base)
 }
 
+// sourceExists reports whether the file's source has an earlier import.
+func (f *eventFile) sourceExists() bool {
+	return slices.ContainsFunc(f.earlier, func(m analysis.Import) bool { return m.Source == f.source() })
+}
+
 // isTable reports whether the file is mapped by its columns, rather than by rules.
 func (f *eventFile) isTable() bool { return !f.raw && f.look.columns.time != "" }
 
