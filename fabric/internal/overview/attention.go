@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/presence"
 	"github.com/entropy-fabric/entropy/internal/rights"
 )
@@ -25,6 +26,8 @@ const (
 	maxPages = 20
 	// maxExplained limits the calls to Explain for one response.
 	maxExplained = 1000
+	// oldAnomaly is the age from which an open anomaly is shown with its full date.
+	oldAnomaly = 30 * 24 * time.Hour
 	// analyzerTimeout bounds the wait for an analyzer that is busy.
 	analyzerTimeout = 5 * time.Second
 )
@@ -155,8 +158,18 @@ func (s *survey) anomalies(ctx context.Context) error {
 		case g.Open:
 			s.add(entropy.Concern{Kind: entropy.ConcernAnomaly, Key: "anomaly:" + g.EntityID + "/" + g.Step,
 				Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
-				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: cmp.Or(append(slices.Clone(g.Why), g.Channel)...)})
+				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: describeAnomaly(g, s.conf.Now())})
 		}
 	}
 	return nil
+}
+
+// describeAnomaly explains an open anomaly. In an imported history, one stays open for years if its series ended with it.
+func describeAnomaly(g *entropy.DeviationGroup, now time.Time) string {
+	text := cmp.Or(append(slices.Clone(g.Why), g.Channel)...)
+	if now.Sub(g.Last) > oldAnomaly {
+		text += "; it dates from " + g.Last.Format(time.DateOnly) +
+			"; to end it, run: entropy surprise adopt " + shell.Words(g.EntityID, g.Step)
+	}
+	return text
 }

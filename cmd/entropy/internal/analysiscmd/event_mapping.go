@@ -167,7 +167,7 @@ func (f *eventFile) chooseColumns() error {
 		l.keepNames(&c, o.columns)
 	}
 	if x := l.used("case"); o.sends && isColumn(o.columns.caseID) && x != nil && x.Values == x.filled && !isColumn(c.step) && isColumn(c.entity) {
-		l.doubt("each row is a case of its own, so a %s that stops raises no alarm; to identify rows, use --key %s instead of --case", c.entity, c.caseID)
+		l.doubt("with --case, a changed row counts twice, and a %s that stops can be missed; use --key %s instead", c.entity, c.caseID)
 	}
 	var err error
 	if c.key, err = f.chooseKey(); err != nil {

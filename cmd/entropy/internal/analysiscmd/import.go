@@ -101,6 +101,11 @@ func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []strin
 		return entropy.Errorf(entropy.CodeInternal, "invalid records kept as dead letters: %d", total.Dead).
 			WithHint("list them with: entropy ledger dead ls; after changing the control plane's rules, run: entropy ledger dead replay --all")
 	}
+	if total.Unfinished > 0 && total.Accepted+total.Duplicate+total.Different == 0 &&
+		slices.ContainsFunc(files, func(f *eventFile) bool { return !f.sourceExists() }) {
+		return entropy.Errorf(entropy.CodeConflict, "no row has an end time, so source %s has saved no settings", files[0].source()).
+			WithHint("repeat these flags with its next export")
+	}
 	return total.conflict
 }
 
@@ -244,14 +249,11 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	}
 	if n := b.overlap.countChanged(); n > 0 && err == nil {
 		a.Notef("%s: %d rows seem to have changed since an earlier export; each now counts twice, which can hide or end an alarm; "+
-			"if so, run entropy ledger imports rm %d, and see --key in entropy help import", b.file, n, b.session.ID)
+			"if so, undo this whole import with entropy ledger imports rm %d, then start the source again with --key", b.file, n, b.session.ID)
 	}
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
 		total.Unfinished += f.unfinished
-		if f.unfinished > 0 && f.previous.At.IsZero() && !f.sourceExists() {
-			a.Notef("%s has no finished row, so source %s has saved no settings; repeat these flags with its next export", f.name, f.source())
-		}
 		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
 			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
 				f.name, cli.Stamp(&last))

@@ -17,10 +17,11 @@ const ledgerStepsLong = `Show statistics for each entity and step: the number of
 duration, the entropy of the durations in bits with its standard error, and the baseline.
 The baseline (NORMAL) is the median of the hourly entropies ± 1.4826 times their median
 absolute deviation. Entropy's own events are counted as job:*, action:* and so on. -o json
-includes the histograms.
+includes the histograms. Older events are not counted: by default, the embedded ledger keeps
+the counts of 400 days, and ClickHouse those of 5 years.
 
 The numbers come from ClickHouse if it is configured and reachable, and otherwise from the
-embedded ledger. Both give the same results; see docs/analysis/ledger.md.`
+embedded ledger. For the same period, both give the same results; see docs/analysis/ledger.md.`
 
 // stepFlags registers the flags that filter steps. The returned function parses the time flags into f.
 func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
