@@ -169,7 +169,7 @@ func describeAnomaly(g *entropy.DeviationGroup, now time.Time) string {
 	text := cmp.Or(append(slices.Clone(g.Why), g.Channel)...)
 	if now.Sub(g.Last) > oldAnomaly {
 		text += "; it dates from " + g.Last.Format(time.DateOnly) +
-			"; to end it, run: entropy surprise adopt " + shell.Words(g.EntityID, g.Step)
+			"; to end it, run: entropy surprise adopt " + shell.Words(g.EntityID) + " " + shell.Words(g.Step)
 	}
 	return text
 }
