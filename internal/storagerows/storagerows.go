@@ -5,11 +5,15 @@
 // entity, and saves its rows in the transaction that deletes the change. Tenants that are not tracked cost nothing.
 package storagerows
 
-import "context"
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+)
 
 // UnprunedAllowance is how many bytes of a tenant's records may await a prune, however small its quota. It is the size of
 // a full mailbox. Only tests change it, before they start a control plane.
-var UnprunedAllowance int64 = 64 << 20
+var UnprunedAllowance int64 = entropy.MaxMailboxBytes
 
 // Row is a key and its JSON value. The key of a job or an action is its entity ID.
 type Row struct {
