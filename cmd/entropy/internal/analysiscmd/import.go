@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,12 +102,24 @@ func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []strin
 		return entropy.Errorf(entropy.CodeInternal, "invalid records kept as dead letters: %d", total.Dead).
 			WithHint("list them with: entropy ledger dead ls; after changing the control plane's rules, run: entropy ledger dead replay --all")
 	}
-	if total.Unfinished > 0 && total.Accepted+total.Duplicate+total.Different == 0 &&
-		slices.ContainsFunc(files, func(f *eventFile) bool { return !f.sourceExists() }) {
-		return entropy.Errorf(entropy.CodeConflict, "no row has an end time, so source %s has saved no settings", files[0].source()).
-			WithHint("repeat these flags with its next export")
+	return cmp.Or(total.conflict, checkSettingsSaved(files))
+}
+
+// checkSettingsSaved returns an error if all rows of a new source were unfinished. Later imports inherit only the settings of
+// an import that stored events.
+func checkSettingsSaved(files []*eventFile) error {
+	var unsaved []string
+	for _, f := range files {
+		storedEvents := func(g *eventFile) bool { return g.source() == f.source() && !g.previous.At.IsZero() }
+		if f.unfinished > 0 && !f.sourceExists() && !slices.ContainsFunc(files, storedEvents) {
+			unsaved = append(unsaved, "source "+f.source())
+		}
 	}
-	return total.conflict
+	if len(unsaved) == 0 {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeConflict, "no settings were saved for %s, whose rows have no end time yet", strings.Join(unsaved, " and ")).
+		WithHint("repeat these flags with the next export")
 }
 
 // importCounts counts the records of an import by outcome.
