@@ -27,6 +27,7 @@ type extraction struct {
 	early   int64 // the import that is backfilled, or 0
 
 	findings   *imports.Withdrawal
+	adoptions  []stored // those that are taken out and not yet stored again, oldest first
 	taken      imports.Rows
 	moved      int64
 	deliveries imports.Deliveries
@@ -126,6 +127,8 @@ func (x *extraction) takeFrom(ctx context.Context, pack []stored, supplied suppl
 		case imports.External(s.origin) && x.plan.takes(s):
 			x.uncount(s)
 			again = requeue(again, s, slices.DeleteFunc(supplied.of(s.row), func(by int64) bool { return by == x.dropped && by != unbatched }))
+		case x.plan.movesAdoption(s):
+			x.adoptions = append(x.adoptions, *s)
 		case s.origin != "analyzer" || !x.findings.Withdraws(s.event()):
 			rest = append(rest, *s)
 			continue

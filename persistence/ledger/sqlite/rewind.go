@@ -22,6 +22,7 @@ import (
 // among them, because the analyzer tells a live source by its times of arrival.
 type rewindPlan struct {
 	from    int64           // the first row that may be taken out
+	former  []int64         // the row of each record of the replacement, or 0 if it is new
 	matched imports.Rows    // the rows that have the IDs of the replacement
 	gone    imports.Rows    // the rows that are removed or overwritten
 	pinned  imports.Rows    // the rows that the replacement matches by a former ID; if moved, they would be stored twice
@@ -73,8 +74,11 @@ func (x *extraction) finish(ctx context.Context, typ string, audit *imports.Remo
 		entropy.Event{Type: typ, EntityID: fmt.Sprint("import:", audit.ID), Attrs: []byte(jsonText(audit))}))
 	for _, id := range []int64{first, requeued} { // an overwritten event is requeued too, and passes its suppliers on as a duplicate
 		if err == nil {
-			err = x.l.storeStaged(ctx, x.tx, id, x.at)
+			err = x.storeStaged(ctx, id)
 		}
+	}
+	if err == nil {
+		err = x.storeAdoptions(ctx, newRow)
 	}
 	return audit.ImportChange, err
 }
@@ -109,6 +113,7 @@ func (p *rewindPlan) addOverwritten(ctx context.Context, tx *sql.Tx, index *ids,
 			p.widen(&obs[i].Event)
 			rows[i] = cmp.Or(rowOf(obs[i].Event.ID), rowOf(obs[i].Formerly))
 		}
+		p.former = append(p.former, rows...)
 		return eachDuplicate(ctx, tx, rows, func(i int, s *stored, _ []int64) {
 			if s.id != obs[i].Event.ID {
 				p.pinned.Add(s.row)
@@ -178,4 +183,10 @@ func (p *rewindPlan) survey(ctx context.Context, tx *sql.Tx, dropped, early int6
 // takes reports whether an external event is taken out.
 func (p *rewindPlan) takes(s *stored) bool {
 	return p.gone.Has(s.row) || p.moves && s.row >= p.from && p.scope[imports.KindOf(s.entity)] && !p.pinned.Has(s.row)
+}
+
+// movesAdoption reports whether s is an adoption that moves with the events that it accepted.
+func (p *rewindPlan) movesAdoption(s *stored) bool {
+	return p.moves && s.row >= p.from && s.origin == "analyzer" && s.typ == entropy.EntropyAdopted &&
+		(p.scope[s.entity] || p.scope[imports.KindOf(s.entity)])
 }

@@ -75,23 +75,6 @@ func eachChunk(ctx context.Context, tx *sql.Tx, id int64, do func(*chunk) error)
 	}
 }
 
-// storeStaged moves the records that are staged under an import into the ledger.
-func (l *Ledger) storeStaged(ctx context.Context, tx *sql.Tx, id int64, at time.Time) error {
-	if err := eachChunk(ctx, tx, id, func(c *chunk) error {
-		obs := c.observations()
-		for _, by := range c.Suppliers {
-			if _, err := l.insertFor(ctx, tx, by, at, obs, nil); err != nil {
-				return err
-			}
-		}
-		_, err := storeDeadLetters(ctx, tx, id, at, c.Dead)
-		return err
-	}); err != nil {
-		return err
-	}
-	return execEach(ctx, tx, id, "DELETE FROM staged WHERE import = ?")
-}
-
 // jsonText encodes a value that has only strings, integers and valid times.
 func jsonText(v any) string {
 	text, _ := json.Marshal(v) // cannot fail for such a value

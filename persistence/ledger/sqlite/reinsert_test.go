@@ -1,0 +1,56 @@
+package sqlite_test
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/api/analysis"
+	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+func TestAdoptionsKeepTheirPlace(t *testing.T) {
+	m := newImporter(t)
+	adopt := func(id, entity string) {
+		e := entropy.Event{ID: id, EntityID: entity, Type: entropy.EntropyAdopted, TS: at, Source: entropy.Source{System: "entropy"}}
+		record(t, m.l, []entropy.Observation{{Event: e, Body: []byte(asJSON(e)), Origin: "analyzer"}})
+	}
+	want := func(order string) {
+		t.Helper()
+		page, err := m.l.Events(ctx, entropy.LedgerFilter{Types: []string{"order.", entropy.EntropyAdopted}, Limit: 100})
+		succeed(t, err)
+		var ids []string
+		for _, entry := range page.Entries {
+			var e entropy.Event
+			succeed(t, json.Unmarshal(entry.Event, &e))
+			ids = append(ids, e.ID)
+		}
+		if got := strings.Join(ids, " "); got != order {
+			t.Errorf("got %s, want %s", got, order)
+		}
+		succeed(t, sqlite.Verify(ctx, m.path))
+	}
+	feb := m.add(file("feb"), orders(100, 103, 0))
+	adopt("A", "order:all")
+	march := m.add(file("mar"), orders(200, 202, 0))
+	adopt("B", "source:shop")
+	adopt("other", "host:a")
+
+	feb = m.add(analysis.ImportSpec{Replaces: feb}, orders(100, 103, time.Minute))
+	want("other e100 e101 e102 A e200 e201 B")
+
+	m.add(file("jan"), orders(0, 2, 0))
+	want("other e0 e1 e100 e101 e102 A e200 e201 B")
+
+	// This export has an unchanged row, corrected ones, those of March and a new one.
+	feb = m.add(analysis.ImportSpec{Replaces: feb}, slices.Concat(orders(1, 2, 0), orders(100, 103, 0), orders(200, 203, 0)))
+	want("other e0 e1 e100 e101 e102 A e200 e201 B e202")
+
+	m.remove(feb, 4, 3)
+	want("other e0 e1 A e200 e201 B")
+	m.remove(march, 2, 0)
+	want("other e0 e1 A B")
+}
