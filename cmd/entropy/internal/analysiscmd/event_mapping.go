@@ -170,8 +170,8 @@ func (f *eventFile) chooseColumns() error {
 	if c.key, err = f.chooseKey(); err != nil {
 		return err
 	}
-	if x := l.used("case"); o.sends && isColumn(o.columns.caseID) && x != nil && x.Values == x.filled && !isColumn(c.step) && isColumn(c.entity) {
-		l.doubt("with --case, a %s that stops can be missed; use only --key %s to identify rows", c.entity, cmp.Or(c.key, c.caseID))
+	if x := l.used("case"); o.sends && isColumn(named.caseID) && x != nil && x.Values == x.filled && !isColumn(c.step) && isColumn(c.entity) {
+		l.doubt("with --case, a %s that stops can be missed; import the source again with --key %s and without --case", c.entity, cmp.Or(c.key, c.caseID))
 	}
 	config.Rules = append([]ingest.Rule{c.rule(f.source())}, config.Rules...)
 	if l.first == "" && cmp.Or(o.times["first"], o.times["format"], config.Times.First, config.Times.Format) == "" {

@@ -33,6 +33,7 @@ type preview struct {
 	Doubts  []string          `json:"doubts,omitempty"` // warnings about uncertain column roles
 
 	columns    columns  // inferred roles; zero if existing rules map the fields
+	orders     bool     // each row is a whole order: it has no case, and most rows span more than longStep
 	sampleFull bool     // the sample is full; further records only settle the order of day and month
 	first      string   // the order of day and month, if the dates showed it
 	assumed    []string // what was assumed about the times

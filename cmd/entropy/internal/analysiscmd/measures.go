@@ -26,6 +26,7 @@ var (
 	outcomeNames = lazyregexp.New(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
 	exitNames    = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
 	troubleNames = lazyregexp.New(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
+	statusNames  = lazyregexp.New(`(?i)status|(^|[._ -])(state|stage|phase)$`)
 	outcomeWords = lazyregexp.New(
 		`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
 	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
@@ -126,6 +127,9 @@ func (l *preview) guessRest(c *columns, given columns) {
 			l.span(c, f, given)
 		}
 	}
+	if f := l.used("step"); f != nil && given.step == "" && l.isOrderStatus(f) {
+		f.Use, c.step = "", ""
+	}
 	if c.value == "" && !isColumn(c.duration) {
 		c.value = l.pick("value", func(f *field) []int {
 			if (f.Name != "value" || !f.isNumber()) && (!changes(f) || !f.isMeasurement(l.total) || troubleNames().MatchString(f.Name)) {
@@ -137,11 +141,17 @@ func (l *preview) guessRest(c *columns, given columns) {
 	l.doubtUnused(c, given, changes)
 }
 
+// isOrderStatus reports whether f tells how far an order has come, such as "billed" or "paid". That changes between exports, and
+// the newest orders always differ from the older ones, so it would raise false alarms as a step or an outcome.
+func (l *preview) isOrderStatus(f *field) bool {
+	return l.orders && statusNames().MatchString(f.Name) && f.verdicts() < 0.5
+}
+
 // doubtUnused records a warning for each unassigned column that varies and could reveal a fault.
 func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bool) {
 	for i := range l.Fields {
 		switch f := &l.Fields[i]; {
-		case !changes(f):
+		case !changes(f), l.isOrderStatus(f):
 		case f.isTime() && (f.numbers < f.filled || timeNames().MatchString(f.Name)):
 			if given.duration == "" && (!isColumn(c.duration) || c.from != "") {
 				l.doubt("%s looks like a second time, and was not analyzed", f.Name)
@@ -191,8 +201,9 @@ func (l *preview) span(c *columns, second *field, given columns) {
 	dated := c.from
 	if 2*long > before+after {
 		dated = c.to
+		l.orders = l.used("case") == nil && (given.duration != "" || 2*second.filled > first.filled)
 	}
-	if dated == second.Name && given.time == "" && given.duration == "" && second.filled >= first.filled {
+	if dated == second.Name && given.time == "" && given.duration == "" && (l.orders || second.filled >= first.filled) {
 		first.Use, second.Use, c.time, c.duration = "duration", "time", second.Name, first.Name
 	}
 }
