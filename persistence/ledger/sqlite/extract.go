@@ -38,7 +38,7 @@ type extraction struct {
 }
 
 func (l *Ledger) newExtraction(tx *sql.Tx, at time.Time) *extraction {
-	return &extraction{l: l, tx: tx, at: at, plan: &rewindPlan{scope: map[string]bool{}, staying: map[string]bool{}},
+	return &extraction{l: l, tx: tx, at: at, plan: &rewindPlan{scope: map[string]bool{}, changed: map[string]bool{}, staying: map[string]bool{}},
 		findings: imports.NewWithdrawal(), deliveries: imports.Deliveries{}, counts: tally{}, cases: map[string]*caseStep{}}
 }
 
@@ -121,12 +121,13 @@ func (x *extraction) takeExpiredFindings(ctx context.Context) error {
 func (x *extraction) takeFrom(ctx context.Context, pack []stored, supplied supplies) error {
 	var r imports.Removal
 	var rest []stored
-	var again []*chunk
+	again := map[int64][]*chunk{} // by queue
 	for i := range pack {
 		switch s := &pack[i]; {
 		case imports.External(s.origin) && x.plan.takes(s):
 			x.uncount(s)
-			again = requeue(again, s, slices.DeleteFunc(supplied.of(s.row), func(by int64) bool { return by == x.dropped && by != unbatched }))
+			q := x.queueOf(s.row)
+			again[q] = requeue(again[q], s, slices.DeleteFunc(supplied.of(s.row), func(by int64) bool { return by == x.dropped && by != unbatched }))
 		case x.plan.movesAdoption(s):
 			x.adoptions = append(x.adoptions, *s)
 		case s.origin != "analyzer" || !x.findings.Withdraws(s.event()):
@@ -141,13 +142,11 @@ func (x *extraction) takeFrom(ctx context.Context, pack []stored, supplied suppl
 	if len(r.IDs) == 0 {
 		return nil
 	}
-	for _, c := range again {
-		queue := int64(requeued)
-		if x.early != 0 && x.plan.gone.Has(c.events[0].row) {
-			queue = x.early
-		}
-		if err := c.stage(ctx, x.tx, queue); err != nil {
-			return err
+	for id, chunks := range again {
+		for _, c := range chunks {
+			if err := c.stage(ctx, x.tx, id); err != nil {
+				return err
+			}
 		}
 	}
 	last := &pack[len(pack)-1]
@@ -156,6 +155,17 @@ func (x *extraction) takeFrom(ctx context.Context, pack []stored, supplied suppl
 		return err
 	}
 	return x.note(ctx, last, r)
+}
+
+// queueOf returns the import under which a taken row is staged.
+func (x *extraction) queueOf(row int64) int64 {
+	switch {
+	case x.early != 0 && x.plan.gone.Has(row):
+		return x.early
+	case x.plan.merges && x.plan.matched.Has(row):
+		return superseded
+	}
+	return requeued
 }
 
 // requeue adds an event to chunks that each have one set of suppliers, unless it has no supplier.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"math"
+
+	"github.com/entropy-fabric/entropy"
 )
 
 // An adoption accepts what the analyzer has read before it. When a rewind stores events again, each adoption therefore goes
@@ -13,30 +15,76 @@ import (
 // newRow is the former row of an event that the ledger did not have.
 const newRow = math.MaxInt64
 
-// storeStaged moves the records that are staged under an import into the ledger, with the adoptions between them.
+// stagedQueue reads the events that are staged under an import.
+type stagedQueue struct {
+	id, seq   int64
+	done      bool
+	suppliers []int64
+	obs       []entropy.Observation // the rest of the current chunk
+	rows      []int64               // their former rows
+}
+
+// storeStaged stores the records that are staged under an import, the requeued events, and the adoptions between them.
 func (x *extraction) storeStaged(ctx context.Context, id int64) error {
-	if err := eachChunk(ctx, x.tx, id, func(c *chunk) error {
-		for obs, rows := c.observations(), x.formerRows(id, c); len(obs) > 0; {
-			if err := x.storeAdoptions(ctx, rows[0]); err != nil {
+	first, second := &stagedQueue{id: id}, &stagedQueue{id: requeued}
+	passes := [][2]*stagedQueue{{first, {done: true}}, {second, {done: true}}}
+	if x.plan.merges {
+		passes = [][2]*stagedQueue{{first, second}, {{id: superseded}, {done: true}}}
+	}
+	for _, pair := range passes {
+		if err := x.merge(ctx, pair[0], pair[1]); err != nil {
+			return err
+		}
+	}
+	return x.storeAdoptions(ctx, newRow)
+}
+
+// merge stores the events of two queues. It always continues with the queue whose next event is earlier.
+func (x *extraction) merge(ctx context.Context, q, other *stagedQueue) error {
+	for {
+		if err := cmp.Or(x.fill(ctx, q), x.fill(ctx, other)); err != nil || q.done && other.done {
+			return err
+		}
+		if q.done || !q.precedes(0, other) {
+			q, other = other, q
+		}
+		if err := x.storeAdoptions(ctx, q.rows[0]); err != nil {
+			return err
+		}
+		n := 1
+		for n < len(q.obs) && q.precedes(n, other) && !x.adoptedBefore(q.rows[n]) {
+			n++
+		}
+		for _, by := range q.suppliers {
+			if _, err := x.l.insertFor(ctx, x.tx, by, x.at, q.obs[:n], nil); err != nil {
 				return err
 			}
-			n := 1
-			for n < len(obs) && !x.adoptedBefore(rows[n]) {
-				n++
-			}
-			for _, by := range c.Suppliers {
-				if _, err := x.l.insertFor(ctx, x.tx, by, x.at, obs[:n], nil); err != nil {
-					return err
-				}
-			}
-			obs, rows = obs[n:], rows[n:]
 		}
-		_, err := storeDeadLetters(ctx, x.tx, id, x.at, c.Dead)
-		return err
-	}); err != nil {
-		return err
+		q.obs, q.rows = q.obs[n:], q.rows[n:]
 	}
-	return execEach(ctx, x.tx, id, "DELETE FROM staged WHERE import = ?")
+}
+
+// precedes reports whether q's event i comes before the next event of the other queue.
+func (q *stagedQueue) precedes(i int, other *stagedQueue) bool {
+	return other.done || cmp.Or(q.obs[i].Event.TS.Compare(other.obs[0].Event.TS), cmp.Compare(q.rows[i], other.rows[0])) <= 0
+}
+
+// fill reads chunks until q has an event or is done, and stores their dead letters.
+func (x *extraction) fill(ctx context.Context, q *stagedQueue) error {
+	for len(q.obs) == 0 && !q.done {
+		c, err := nextChunk(ctx, x.tx, q.id, q.seq)
+		if err != nil {
+			return err
+		}
+		if q.done = c == nil; q.done {
+			return execEach(ctx, x.tx, q.id, "DELETE FROM staged WHERE import = ?")
+		}
+		q.seq, q.suppliers, q.obs, q.rows = c.seq, c.Suppliers, c.observations(), x.formerRows(q.id, c)
+		if _, err := storeDeadLetters(ctx, x.tx, q.id, x.at, c.Dead); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // formerRows returns the rows that the events of an import's next chunk had before the rewind.
@@ -45,7 +93,7 @@ func (x *extraction) formerRows(id int64, c *chunk) []int64 {
 	for i := range rows {
 		switch id {
 		case x.early: // a backfill precedes every adoption
-		case requeued:
+		case requeued, superseded:
 			rows[i] = c.events[i].row
 		default:
 			rows[i], x.plan.former = cmp.Or(x.plan.former[0], newRow), x.plan.former[1:]

@@ -34,23 +34,36 @@ func TestAdoptionsKeepTheirPlace(t *testing.T) {
 		succeed(t, sqlite.Verify(ctx, m.path))
 	}
 	feb := m.add(file("feb"), orders(100, 103, 0))
-	adopt("A", "order:all")
+	adopt("changed", "order:all")
+	adopt("A", "order:unchanged")
 	march := m.add(file("mar"), orders(200, 202, 0))
 	adopt("B", "source:shop")
 	adopt("other", "host:a")
 
 	feb = m.add(analysis.ImportSpec{Replaces: feb}, orders(100, 103, time.Minute))
-	want("other e100 e101 e102 A e200 e201 B")
+	want("changed other e100 e101 e102 A e200 e201 B")
 
 	m.add(file("jan"), orders(0, 2, 0))
-	want("other e0 e1 e100 e101 e102 A e200 e201 B")
+	want("changed other e0 e1 e100 e101 e102 A e200 e201 B")
 
 	// This export has an unchanged row, corrected ones, those of March and a new one.
 	feb = m.add(analysis.ImportSpec{Replaces: feb}, slices.Concat(orders(1, 2, 0), orders(100, 103, 0), orders(200, 203, 0)))
-	want("other e0 e1 e100 e101 e102 A e200 e201 B e202")
+	want("changed other e0 e1 e100 e101 e102 A e200 e201 B e202")
 
 	m.remove(feb, 4, 3)
-	want("other e0 e1 A e200 e201 B")
+	want("changed other e0 e1 A e200 e201 B")
 	m.remove(march, 2, 0)
-	want("other e0 e1 A B")
+	want("changed other e0 e1 A B")
+}
+
+func TestScatteredCorrectionsStayInTimeOrder(t *testing.T) {
+	m := newImporter(t)
+	m.add(file("jan"), orders(0, 300, 0))
+	m.add(file("feb"), orders(250, 400, 0))
+	early, late := orders(20, 21, 25*time.Minute), orders(280, 281, -15*time.Minute)
+	fix := m.add(analysis.ImportSpec{Overwrite: true}, slices.Concat(orders(5, 6, 0), early, orders(100, 101, 0), late, orders(399, 402, 0)))
+	want := slices.Concat(orders(0, 20, 0), orders(21, 23, 0), early, orders(23, 279, 0), late, orders(279, 280, 0), orders(281, 402, 0))
+	m.holds(want)
+	m.remove(fix, 2, 5)
+	m.holds(want[:400])
 }

@@ -27,6 +27,8 @@ type rewindPlan struct {
 	gone    imports.Rows    // the rows that are removed or overwritten
 	pinned  imports.Rows    // the rows that the replacement matches by a former ID; if moved, they would be stored twice
 	scope   map[string]bool // the affected kinds and sources, as "KIND:*" and "source:NAME"
+	changed map[string]bool // the entities and kinds that gain, lose or change a stored event
+	merges  bool            // the replacement overwrites single events, so it is merged by time with those between them
 	moves   bool            // later events in scope are stored again
 	staying map[string]bool // the entities, kinds and sources of the later events that stay in place
 }
@@ -40,7 +42,7 @@ func (l *Ledger) rewind(ctx context.Context, tx *sql.Tx, at time.Time, old, fres
 	plan := x.plan
 	audit := imports.RemovedAttrs{By: entropy.PrincipalFrom(ctx).String(), File: cmp.Or(old, fresh).File}
 	if fresh != nil {
-		audit.ReplacedBy = fresh.ID
+		audit.ReplacedBy, plan.merges = fresh.ID, old == nil
 		if err := plan.addOverwritten(ctx, tx, &l.ids, fresh.ID, compareAt(at, fresh.DefaultSource)); err != nil {
 			return c, err
 		}
@@ -72,13 +74,8 @@ func (x *extraction) finish(ctx context.Context, typ string, audit *imports.Remo
 	audit.Reanalyzed, audit.Withdrawn, audit.Deliveries = slices.Sorted(maps.Keys(x.plan.scope)), x.findings.Reported(), x.deliveries
 	err := x.l.recordOwn(ctx, x.tx, x.at, append(x.findings.Ends(x.at),
 		entropy.Event{Type: typ, EntityID: fmt.Sprint("import:", audit.ID), Attrs: []byte(jsonText(audit))}))
-	for _, id := range []int64{first, requeued} { // an overwritten event is requeued too, and passes its suppliers on as a duplicate
-		if err == nil {
-			err = x.storeStaged(ctx, id)
-		}
-	}
 	if err == nil {
-		err = x.storeAdoptions(ctx, newRow)
+		err = x.storeStaged(ctx, first)
 	}
 	return audit.ImportChange, err
 }
@@ -97,6 +94,10 @@ func (l *Ledger) recordOwn(ctx context.Context, tx *sql.Tx, at time.Time, events
 
 func (p *rewindPlan) widen(e *entropy.Event) {
 	p.scope[imports.KindOf(e.EntityID)], p.scope[imports.SourceOf(e)] = true, true
+}
+
+func (p *rewindPlan) change(entity string) {
+	p.changed[strings.Clone(entity)], p.changed[imports.KindOf(entity)] = true, true
 }
 
 // addOverwritten adds the stored events that differ from the staged records of an import.
@@ -119,12 +120,13 @@ func (p *rewindPlan) addOverwritten(ctx context.Context, tx *sql.Tx, index *ids,
 				p.pinned.Add(s.row)
 			} else if !seen[s.row] && imports.External(s.origin) && differs(s, &obs[i]) != "" {
 				p.gone.Add(s.row)
+				p.change(obs[i].Event.EntityID)
 			}
 			seen[s.row] = true
 			p.matched.Add(s.row)
 		})
 	})
-	p.gone, p.pinned = imports.Union(p.gone), imports.Union(p.pinned)
+	p.gone, p.pinned, p.matched = imports.Union(p.gone), imports.Union(p.pinned), imports.Union(p.matched)
 	return err
 }
 
@@ -134,7 +136,7 @@ func (p *rewindPlan) addImport(ctx context.Context, tx *sql.Tx, old, fresh *impo
 	if err != nil {
 		return 0, err
 	}
-	if fresh != nil && fresh.File != old.File && len(own) > 0 && own.Minus(imports.Union(p.matched)).Len() == own.Len() { // probably a mistyped ID
+	if fresh != nil && fresh.File != old.File && len(own) > 0 && own.Minus(p.matched).Len() == own.Len() { // probably a mistyped ID
 		return 0, entropy.Errorf(entropy.CodeInvalid, "%s shares no event with import %d (%s), so nothing was replaced", fresh.File, old.ID, old.File).
 			WithHint("check the ID; if it is right, remove that import, and then import this file without --replace")
 	}
@@ -156,6 +158,7 @@ func (p *rewindPlan) survey(ctx context.Context, tx *sql.Tx, dropped, early int6
 			switch s := &pack[i]; {
 			case p.gone.Has(s.row):
 				p.widen(s.event())
+				p.change(s.entity)
 			case s.row >= p.from && imports.External(s.origin):
 				pair := [2]string{imports.KindOf(s.entity), imports.SourceOf(s.event())}
 				live[pair] = live[pair] || slices.ContainsFunc(supplied.of(s.row), isLive)
@@ -185,8 +188,9 @@ func (p *rewindPlan) takes(s *stored) bool {
 	return p.gone.Has(s.row) || p.moves && s.row >= p.from && p.scope[imports.KindOf(s.entity)] && !p.pinned.Has(s.row)
 }
 
-// movesAdoption reports whether s is an adoption that moves with the events that it accepted.
+// movesAdoption reports whether s is an adoption that moves with the events that it accepted. It does not if those
+// change, because they may then show an anomaly that the user has never seen.
 func (p *rewindPlan) movesAdoption(s *stored) bool {
 	return p.moves && s.row >= p.from && s.origin == "analyzer" && s.typ == entropy.EntropyAdopted &&
-		(p.scope[s.entity] || p.scope[imports.KindOf(s.entity)])
+		!p.changed[s.entity] && (p.scope[s.entity] || p.scope[imports.KindOf(s.entity)])
 }

@@ -17,10 +17,14 @@ type chunk struct {
 	Formerly  map[string]string // the events' former IDs, by ID
 
 	events []stored
+	seq    int64 // its position in the table
 }
 
-// requeued is the import under which a rewind stages the events that it stores again.
-const requeued = -1
+// The imports under which a rewind stages the events that it stores again.
+const (
+	requeued   = -1
+	superseded = -2 // the replacement has these events too, so they only pass their suppliers on, as duplicates
+)
 
 func newChunk(id int64, obs []entropy.Observation, dead []entropy.DeadItem) *chunk {
 	c := &chunk{Suppliers: []int64{id}, Dead: dead, Formerly: map[string]string{}}
@@ -52,27 +56,34 @@ func (c *chunk) stage(ctx context.Context, tx *sql.Tx, id int64) error {
 
 // eachChunk passes the chunks that are staged under an import to do, oldest first.
 func eachChunk(ctx context.Context, tx *sql.Tx, id int64, do func(*chunk) error) error {
-	for seq := 0; ; {
-		var c chunk
-		var about, heads, bodies []byte
-		err := tx.QueryRowContext(ctx, "SELECT seq, about, heads, bodies FROM staged WHERE seq > ? AND import = ? ORDER BY seq LIMIT 1", seq, id).
-			Scan(&seq, &about, &heads, &bodies)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if err == nil {
-			err = json.Unmarshal(about, &c)
-		}
-		if err == nil && len(heads) > 0 {
-			c.events, err = unpack(nil, heads, bodies)
-		}
-		if err == nil {
-			err = do(&c)
-		}
-		if err != nil {
+	for seq := int64(0); ; {
+		c, err := nextChunk(ctx, tx, id, seq)
+		if err != nil || c == nil {
 			return err
 		}
+		if err := do(c); err != nil {
+			return err
+		}
+		seq = c.seq
 	}
+}
+
+// nextChunk returns an import's first chunk after a position, or nil.
+func nextChunk(ctx context.Context, tx *sql.Tx, id, after int64) (*chunk, error) {
+	var c chunk
+	var about, heads, bodies []byte
+	err := tx.QueryRowContext(ctx, "SELECT seq, about, heads, bodies FROM staged WHERE seq > ? AND import = ? ORDER BY seq LIMIT 1", after, id).
+		Scan(&c.seq, &about, &heads, &bodies)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(about, &c)
+	}
+	if err == nil && len(heads) > 0 {
+		c.events, err = unpack(nil, heads, bodies)
+	}
+	return &c, err
 }
 
 // jsonText encodes a value that has only strings, integers and valid times.
