@@ -8,8 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 )
 
-// Adopt accepts the current behavior of an entity's step as normal, at a user's request: its durations, outcomes,
-// timing, reported values and number of occurrences per case. It returns false if the series is not tracked.
+// Adopt accepts the anomalies of an entity's step as normal, at a user's request: in its durations, outcomes, timing,
+// reported values or number of occurrences per case. Whatever has no anomaly keeps its baseline, so a change in it is
+// still reported. Adopt returns false if the series is not tracked.
 func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	class, _ := entropy.SplitEntity(entity)
 	if k := a.kinds[class]; k != nil {
@@ -20,46 +21,65 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	if !ok {
 		return false
 	}
-	if s.deviating() {
-		a.adopt(s, at)
-	}
-	if r := s.runs; r != nil {
-		a.runEnded(s, at, EndedAdopted)
-		*r = runs{}
-	}
+	a.adoptDurations(s, at)
 	if x := s.outcomes; x != nil && !x.opened.IsZero() {
 		a.adoptOutcomes(s, at)
 	}
 	a.adoptStreaks(s, at)
-	if w, ok := a.values.Peek(id); ok {
+	if w, ok := a.values.Peek(id); ok && w.openGauge() != nil {
 		a.levelEnded(w, at, EndedAdopted)
+		a.values.Remove(id) // relearned from the next value
 	}
-	a.values.Remove(id) // relearned from the next value
 	a.adoptAbsences(s, at)
 	return true
 }
 
+// adoptDurations ends a series' alarms about its durations. The runs since the alarm start the new baseline.
+func (a *Analyzer) adoptDurations(s *series, at time.Time) {
+	if !s.deviating() && !s.slow() {
+		return
+	}
+	var since *baseline.Gaps
+	if s.runs != nil {
+		since = s.runs.sinceAlarm
+	}
+	if a.adopt(s, at); since != nil {
+		s.runs.took = *since
+	}
+}
+
 // adoptStreaks ends a series' open episodes of consecutive faults, and resets their statistics so that they are relearned.
 func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
-	failing := s.outcomes != nil && s.outcomes.failures.isOpen()
-	a.finishStreaks(s, time.Time{}, at, EndedAdopted)
-	if failing {
-		if s.outcomes.tested {
+	end := func(e *episode, channel string) bool {
+		open := e.isOpen()
+		a.finish(e, s.name(), s.step, channel, at, EndedAdopted)
+		return open
+	}
+	if x := s.outcomes; x != nil && end(&x.failures.episode, Outcome) {
+		if x.tested {
 			a.tested--
 		}
-		s.outcomes.relearn()
+		x.relearn()
 	}
-	s.stalls, s.needs, s.members = nil, nil, nil
+	if s.stalls != nil && end(&s.stalls.episode, Stalled) {
+		s.stalls, s.missed = nil, at.Unix()
+	}
+	if s.needs != nil && end(&s.needs.episode, Skipped) {
+		s.needs = nil
+	}
+	if s.members != nil && end(&s.members.episode, Absent) {
+		s.members = nil
+	}
 }
 
 // adoptAbsences accepts missing events as normal. It applies to the given series or, if that covers a whole kind, to
-// the series of all the kind's entities. In each series where a missing event raised an alarm, it stops waiting and
+// the series of all the kind's entities. In each series where a missing event has lately raised an alarm, it stops waiting and
 // discards the learned gaps between events. It then records one case as having ended at this step, so that the new
 // statistics allow for that.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
 	for _, s := range a.series.NewestFirst() {
-		if s != named && s.above != named || !s.missed {
+		if s != named && s.above != named || s.missed == 0 {
 			continue
 		}
 		relearned[s] = true
@@ -69,7 +89,7 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 		a.waits.disarm(&s.wait)
 		a.absentEnded(&s.wait, at, EndedAdopted)
 		s.wait, s.self, s.rhythm, s.days = wait{}, baseline.Gaps{}, nil, nil
-		s.latest, s.absent, s.repeats, s.missed = time.Time{}, time.Time{}, 0, false
+		s.latest, s.absent, s.repeats, s.missed = time.Time{}, time.Time{}, 0, 0
 	}
 	for s := range relearned {
 		s.next, s.then, s.mayEnd = baseline.Gaps{}, nil, true
@@ -84,24 +104,28 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	}
 }
 
-// adoptWays accepts as normal any number of occurrences of step in a case, and each trait whose last alarm named step.
+// adoptWays accepts as normal each trait whose last alarm named step. If a case was unusual because of step, it also accepts
+// any number of its occurrences in a case.
 func (a *Analyzer) adoptWays(k *kind, step string, at time.Time) {
-	for _, u := range k.traits.NewestFirst() {
+	s, known := k.model.Symbol(step)
+	reported := false
+	for t, u := range k.traits.NewestFirst() {
 		if u.named == step {
 			u.adopted = forever
 		}
+		reported = reported || u.named == step || t.of == hadStep && t.to == s && u.crowd != (crowd{})
 	}
-	s, ok := k.model.Symbol(step)
-	if !ok {
+	if !known {
 		return
 	}
 	for id := range k.ways {
 		if id.step == s {
+			reported = true
 			a.endRareReports(k, id, at)
 		}
 	}
 	if k.normal == nil {
 		k.normal = make(map[sequence.Symbol]bool)
 	}
-	k.normal[s] = true
+	k.normal[s] = k.normal[s] || reported
 }

@@ -188,6 +188,9 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 func (a *Analyzer) shouldLearnGap(s *series, st stage, at time.Time) bool {
 	if st != certain {
 		s.repeats, s.absent = 0, time.Time{}
+		if s.missed != 0 && at.Sub(time.Unix(s.missed, 0)) >= a.config.Adopt {
+			s.missed = 0
+		}
 		return true
 	}
 	return at.Sub(s.absent) >= a.config.Adopt
@@ -412,7 +415,7 @@ func (a *Analyzer) reportAbsent(w *wait, channel string, certain bool) {
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: certain && p <= 1.01*limit, N: w.expect.N, Repeats: w.series.repeats - 1,
 	}
 	if d.Bounded {
-		w.alarmed, w.series.missed = true, true
+		w.alarmed, w.series.missed = true, w.due.Unix()
 	}
 	tells := w.series.crowd.shouldReport(w.due, d.Bounded)
 	if d.Bounded && w.of != nil && w.series.crowd.alarms > smallCrowd {

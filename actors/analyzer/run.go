@@ -26,6 +26,8 @@ type runs struct {
 	streak slowRuns
 	past   history       // tells regular long runs from incidents
 	worst  time.Duration // longest duration at the time of the last alarm
+
+	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which a user may adopt; otherwise nil
 }
 
 // slowRuns is a streak of unusually long runs. They join the baseline only after a normal run follows. Otherwise the
@@ -77,6 +79,18 @@ func (r *runs) learn(o *Observation) {
 	r.past.learn(o.At, float64(o.Latency))
 }
 
+// noteSinceAlarm adds a run to sinceAlarm if an alarm is open, and otherwise clears that.
+func (r *runs) noteSinceAlarm(o *Observation, open bool) {
+	if !open {
+		r.sinceAlarm = nil
+		return
+	}
+	if r.sinceAlarm == nil {
+		r.sinceAlarm = new(baseline.Gaps)
+	}
+	r.sinceAlarm.Learn(o.At, o.Latency)
+}
+
 // slow reports whether the series has an open episode of long runs.
 func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
@@ -87,6 +101,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 		s.runs = &runs{began: o.At}
 	}
 	r := s.runs
+	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
 	if s.deviating() && !r.isOpen() {
 		return // an alarm about these durations is already open, so neither report nor learn this run
 	}

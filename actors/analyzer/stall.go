@@ -86,7 +86,7 @@ func (a *Analyzer) stall(w *wait) {
 			return
 		}
 		if limit, yes := a.alarming(&t.tally, 3, w.due); yes {
-			s.missed, t.limit = true, w.expect.P99
+			s.missed, t.limit = w.due.Unix(), w.expect.P99
 			a.raiseStreak(&t.streak, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, Limit: limit, Cases: examples(w.of.id),
 				Why: []string{fmt.Sprintf("%d cases in a row since %s have waited over %s for %s; usually it takes %s",
 					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), w.series.words(w.expect.P50))}})
@@ -101,7 +101,7 @@ func (a *Analyzer) jam(w *wait, one *Deviation) {
 	if s.stalls == nil || s.stalls.isOpen() || s.place == nil || w.since.Before(s.stalls.ended) {
 		return
 	}
-	s.missed, s.stalls.unended, s.stalls.limit = true, s.next.Unended(), w.expect.Missing
+	s.missed, s.stalls.unended, s.stalls.limit = w.due.Unix(), s.next.Unended(), w.expect.Missing
 	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled,
 		At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
 		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",

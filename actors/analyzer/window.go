@@ -44,7 +44,7 @@ type series struct {
 	span    time.Duration // minimum window duration; 0 means Config.MinSpan
 	repeats int           // late and missing events since the last on-time one
 	absent  time.Time     // when the first of those became late; zero if none
-	missed  bool          // a missing event raised an alarm, and no user has accepted that as normal
+	missed  int64         // Unix time of the last alarm about a missing event; 0 once that is adopted or long over
 	mayEnd  bool          // a user accepted that cases may end at this step
 	crowd   crowd         // limits the reports of late and missing events
 

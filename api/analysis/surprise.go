@@ -336,8 +336,8 @@ type EntropyService interface {
 	// EntropySeries returns the statistics of one step of an entity, or CodeNotFound with a hint that lists the known
 	// steps.
 	EntropySeries(ctx context.Context, entity, step string) (EntropySeries, error)
-	// Adopt declares the current behavior of an entity's step normal. Its window deviations end, and its baseline is
-	// learned from scratch. Adopt returns CodeNotFound for an unknown series.
+	// Adopt declares the anomalies of an entity's step normal. They end, and only the baselines that they deviated from are
+	// learned again. Adopt returns CodeNotFound for an unknown series.
 	Adopt(ctx context.Context, entity, step, reason string) error
 	// Predict returns the expected next step of an open case, or CodeNotFound.
 	Predict(ctx context.Context, id string) (EntropyPrediction, error)

@@ -266,7 +266,7 @@ func TestInheritedAlarms(t *testing.T) {
 		}
 		e.out = nil
 	}
-	for _, entity := range []string{"job:a", "job:b"} {
+	for _, entity := range []string{"job:a", "job:b", "job:c"} {
 		e.emit(deviationEvent(&analyzer.Deviation{Entity: entity, Step: "run", Channel: analyzer.Run, From: day0}, "", false, nil))
 	}
 	deliver()
@@ -283,10 +283,14 @@ func TestInheritedAlarms(t *testing.T) {
 		e.emit(deviationEvent(&worse, "", false, nil))
 		deliver()
 	}
+	e.adoptOrphans("job:c", "run")
+	if deliver(); e.book.all[2].Ended != analyzer.EndedAdopted {
+		t.Errorf("after an adoption: %+v", e.book.all[2])
+	}
 	e.expire(day0)
 	e.expire(day0.Add(2 * unclaimedTTL))
-	if deliver(); !e.book.all[3].Open || e.book.all[1].Ended != analyzer.EndedForgotten {
-		t.Errorf("%+v, %+v", e.book.all[3], e.book.all[1])
+	if deliver(); !e.book.all[4].Open || e.book.all[1].Ended != analyzer.EndedForgotten {
+		t.Errorf("%+v, %+v", e.book.all[4], e.book.all[1])
 	}
 	end := analyzer.Ended{Entity: "job:a", Step: "run", Channel: analyzer.Run, From: day0.Add(time.Hour), How: analyzer.EndedNormal}
 	e.closed(&end)

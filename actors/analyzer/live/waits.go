@@ -115,9 +115,15 @@ func (e *engine) endOrphans(o *analyzer.Observation) {
 	}
 }
 
-// adoptOrphans ends the orphaned alarms of a series that a user has accepted as normal.
+// adoptOrphans ends the alarms of a series that a user has accepted as normal, if the replay did not find them again.
 func (e *engine) adoptOrphans(entity, step string) {
 	f := entropy.DeviationFilter{Entity: strings.TrimSuffix(entity, "*"), Step: step}
+	for key, h := range e.episodes.inherited {
+		if !h.claimed && f.Selects(h.alarm) {
+			e.endOrphan(h.alarm, e.received, analyzer.EndedAdopted)
+			delete(e.episodes.inherited, key)
+		}
+	}
 	for _, all := range e.episodes.orphans {
 		for _, d := range all {
 			if f.Selects(d) {

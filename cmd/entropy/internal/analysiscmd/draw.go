@@ -2,6 +2,7 @@ package analysiscmd
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -89,9 +90,11 @@ func drawSeries(a *cli.App, s *entropy.EntropySeries) error {
 	width := width(a)
 	fmt.Fprintf(&b, "%s  %s\n", cli.Printable(s.EntityID), cli.Printable(s.Step))
 	state := "normal"
-	switch {
+	switch open := slices.IndexFunc(s.Found, func(d entropy.Deviation) bool { return d.Open }); {
 	case s.Open:
 		state = "anomaly: " + s.Channel
+	case open >= 0:
+		state = "anomaly: " + s.Found[open].Channel
 	case !s.Tested:
 		state = "still learning"
 	}

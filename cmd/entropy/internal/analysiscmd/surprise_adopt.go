@@ -2,15 +2,19 @@ package analysiscmd
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 const surpriseAdoptLong = `Accept the current behavior of an entity's step as normal, for example after an update that
-made it slower. Its open anomalies end, and the analyzer learns a new baseline. Without this
-command, a change becomes the baseline once it has lasted for days.
+made it slower. Its open anomalies end, and the analyzer learns again what they were about.
+Whatever has no anomaly keeps its baseline. Without this command, a change becomes the baseline
+once it has lasted for 21 days.
 
 To retire a source that has stopped for good, name source:NAME and the step events.`
 
@@ -21,8 +25,15 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason")
 	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
+		open, err := service.Deviations(ctx, entropy.DeviationFilter{Entity: strings.TrimSuffix(args[0], "*"), Open: true, Limit: 1000})
+		if err != nil {
+			return err
+		}
 		if err := service.Adopt(ctx, args[0], args[1], reason); err != nil {
 			return err
+		}
+		if !slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] || entropy.IsPeerChannel(d.Channel) }) {
+			a.Notef("this step has no open anomaly, so its usual durations, outcomes and numbers are unchanged; if a change raises an alarm, adopt it then")
 		}
 		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})
