@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -18,7 +19,6 @@ const newRow = math.MaxInt64
 // stagedQueue reads the events that are staged under an import.
 type stagedQueue struct {
 	id, seq   int64
-	done      bool
 	suppliers []int64
 	obs       []entropy.Observation // the rest of the current chunk
 	rows      []int64               // their former rows
@@ -26,33 +26,39 @@ type stagedQueue struct {
 
 // storeStaged stores the records that are staged under an import, the requeued events, and the adoptions between them.
 func (x *extraction) storeStaged(ctx context.Context, id int64) error {
-	first, second := &stagedQueue{id: id}, &stagedQueue{id: requeued}
-	passes := [][2]*stagedQueue{{first, {done: true}}, {second, {done: true}}}
+	passes := [][]int64{{id}, {requeued}}
 	if x.plan.merges {
-		passes = [][2]*stagedQueue{{first, second}, {{id: superseded}, {done: true}}}
+		passes = [][]int64{{id, requeued}, {superseded}}
 	}
-	for _, pair := range passes {
-		if err := x.merge(ctx, pair[0], pair[1]); err != nil {
+	for _, ids := range passes {
+		if err := x.merge(ctx, ids); err != nil {
 			return err
 		}
 	}
 	return x.storeAdoptions(ctx, newRow)
 }
 
-// merge stores the events of two queues. It always continues with the queue whose next event is earlier.
-func (x *extraction) merge(ctx context.Context, q, other *stagedQueue) error {
+// merge stores the events that are staged under some imports. It always continues with the one whose next event is earliest.
+func (x *extraction) merge(ctx context.Context, ids []int64) error {
+	var queues []*stagedQueue
+	for _, id := range ids {
+		queues = append(queues, &stagedQueue{id: id})
+	}
 	for {
-		if err := cmp.Or(x.fill(ctx, q), x.fill(ctx, other)); err != nil || q.done && other.done {
-			return err
+		for _, q := range queues {
+			if err := x.fill(ctx, q); err != nil {
+				return err
+			}
 		}
-		if q.done || !q.precedes(0, other) {
-			q, other = other, q
+		if queues = slices.DeleteFunc(queues, func(q *stagedQueue) bool { return len(q.obs) == 0 }); len(queues) == 0 {
+			return nil
 		}
+		slices.SortStableFunc(queues, func(a, b *stagedQueue) int { return a.compare(0, b) })
+		q, n := queues[0], 1
 		if err := x.storeAdoptions(ctx, q.rows[0]); err != nil {
 			return err
 		}
-		n := 1
-		for n < len(q.obs) && q.precedes(n, other) && !x.adoptedBefore(q.rows[n]) {
+		for n < len(q.obs) && (len(queues) == 1 || q.compare(n, queues[1]) <= 0) && !x.adoptedBefore(q.rows[n]) {
 			n++
 		}
 		for _, by := range q.suppliers {
@@ -64,19 +70,19 @@ func (x *extraction) merge(ctx context.Context, q, other *stagedQueue) error {
 	}
 }
 
-// precedes reports whether q's event i comes before the next event of the other queue.
-func (q *stagedQueue) precedes(i int, other *stagedQueue) bool {
-	return other.done || cmp.Or(q.obs[i].Event.TS.Compare(other.obs[0].Event.TS), cmp.Compare(q.rows[i], other.rows[0])) <= 0
+// compare orders q's event i and the next event of the other queue.
+func (q *stagedQueue) compare(i int, other *stagedQueue) int {
+	return cmp.Or(q.obs[i].Event.TS.Compare(other.obs[0].Event.TS), cmp.Compare(q.rows[i], other.rows[0]))
 }
 
-// fill reads chunks until q has an event or is done, and stores their dead letters.
+// fill reads chunks until q has an event or none are left, and stores their dead letters.
 func (x *extraction) fill(ctx context.Context, q *stagedQueue) error {
-	for len(q.obs) == 0 && !q.done {
+	for len(q.obs) == 0 {
 		c, err := nextChunk(ctx, x.tx, q.id, q.seq)
 		if err != nil {
 			return err
 		}
-		if q.done = c == nil; q.done {
+		if c == nil {
 			return execEach(ctx, x.tx, q.id, "DELETE FROM staged WHERE import = ?")
 		}
 		q.seq, q.suppliers, q.obs, q.rows = c.seq, c.Suppliers, c.observations(), x.formerRows(q.id, c)
