@@ -36,7 +36,8 @@ type Import struct {
 
 // ImportChange is the result of finishing or removing an import.
 type ImportChange struct {
-	// ID is the import. After a repeated import it is the earlier one, and after an import that supplied nothing it is 0.
+	// ID is the import. After a repeated import it is the earlier one, and after an import that supplied nothing it is 0,
+	// unless that import saves the mapping of a source without events.
 	ID       int64 `json:"id"`
 	Removed  int64 `json:"removed"`  // events that were removed or overwritten
 	Kept     int64 `json:"kept"`     // events of the removed import that stay, because they also arrived in another way

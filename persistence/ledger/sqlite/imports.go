@@ -45,6 +45,9 @@ const (
 	noCounts      = "0, 0"
 )
 
+// importListed is the SQL condition for an import that has supplied something, or that saves the settings of a new source.
+const importListed = "(" + importEvents + " + " + importInvalid + " > 0 OR NOT added AND result ->> 'id' = id)"
+
 // readImports returns the imports that match a condition. counts is importCounts or noCounts.
 func readImports(ctx context.Context, q querier, counts, where string, args ...any) (all []importRow, err error) {
 	query := "SELECT id, spec, principal, started_at, added, differed, result IS NOT NULL, coalesce(result, '{}'), " + counts + " FROM import WHERE " + where
@@ -110,9 +113,9 @@ func (s *importStore) BeginImport(ctx context.Context, spec analysis.ImportSpec)
 	return m, err
 }
 
-// Imports implements [analysis.ImportService]. It omits those that have supplied nothing.
+// Imports implements [analysis.ImportService]. It omits those that have achieved nothing.
 func (s *importStore) Imports(ctx context.Context, before int64) ([]analysis.Import, error) {
-	rows, err := readImports(ctx, s.l.r, importCounts, "id < ? AND "+importEvents+" + "+importInvalid+" > 0 ORDER BY id DESC LIMIT ?",
+	rows, err := readImports(ctx, s.l.r, importCounts, "id < ? AND "+importListed+" ORDER BY id DESC LIMIT ?",
 		cmp.Or(before, math.MaxInt64), entropy.MaxIngest)
 	all := make([]analysis.Import, len(rows))
 	for i := range rows {
@@ -235,6 +238,13 @@ func standsFor(ctx context.Context, tx *sql.Tx, id int64) (int64, error) {
 	m, err := readImport(ctx, tx, importCounts, id)
 	if err != nil || m.added && !m.Overwrite {
 		return id, err
+	}
+	if m.Events+m.Invalid == 0 && m.Mapping != nil && len(m.Columns) > 0 && !m.differed { // later imports inherit the first settings of a source
+		others, err := selectNumbers(ctx, tx, "SELECT id FROM import WHERE spec ->> 'source' = ? AND ("+
+			importEvents+" > 0 OR spec ->> 'mapping' = ? AND "+importListed+") LIMIT 1", m.Source, jsonText(m.Mapping))
+		if err != nil || len(others) == 0 {
+			return id, err
+		}
 	}
 	var sole bool
 	if err := tx.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM dead_supply a WHERE import = ?1

@@ -128,7 +128,23 @@ func (l *preview) used(use string) *field {
 }
 
 // guess infers the column roles that the flags left unset, and records uncertain choices in l.Doubts.
-func (l *preview) guess(c columns) columns {
+func (l *preview) guess(given columns) columns {
+	caseless := *l
+	caseless.Fields, caseless.Doubts = slices.Clone(l.Fields), slices.Clone(l.Doubts)
+	c := l.guessRoles(given)
+	if given.caseID != "" || isColumn(given.step) || c.caseID == "" || rank(c.caseID, standardCases) > 0 {
+		return c
+	}
+	given.caseID = noColumn
+	if orders := caseless.guessRoles(given); caseless.orders && l.areOrderLines(orders.to) {
+		*l = caseless
+		return orders
+	}
+	return c
+}
+
+// guessRoles is like guess, but takes any repeated ID for a case.
+func (l *preview) guessRoles(c columns) columns {
 	for i := range l.Fields {
 		for use, name := range c.byUse() {
 			if f := &l.Fields[i]; f.Name == name || strings.Contains(name, "{"+f.Name+"}") {
@@ -207,7 +223,7 @@ func (l *preview) guessTime() string {
 		}
 		joined := clock >= 0 && f.dates == f.filled
 		return []int{max(f.varies(cases), boolToInt(joined)), boolToInt(f.dates < f.filled || joined),
-			rank(f.Name, standardTimes), boolToInt(timeNames().MatchString(f.Name)), f.Values}
+			rank(f.Name, standardTimes), boolToInt(!f.isPlanned()), boolToInt(timeNames().MatchString(f.Name)), f.Values}
 	})
 	f := l.used("time")
 	switch {
@@ -226,25 +242,28 @@ func (l *preview) guessTime() string {
 	return name
 }
 
+func isStepName(name string) bool {
+	return rank(name, standardSteps) > 0 || stepNames().MatchString(name)
+}
+
 func (l *preview) guessStep() string {
 	cases := l.used("case")
-	named := func(name string) bool { return rank(name, standardSteps) > 0 || stepNames().MatchString(name) }
 	name := l.pick("step", func(f *field) []int {
 		standard, varies := rank(f.Name, standardSteps), f.varies(cases)
 		switch {
 		case standard > 0 && f.repeats():
 		case f.Values > 100 || f.isTime() || !f.repeats():
 			return nil
-		case !named(f.Name) && (cases == nil || varies == 0 || f.numbers > 0 || f.Values < 2):
+		case !isStepName(f.Name) && (cases == nil || varies == 0 || f.numbers > 0 || f.Values < 2):
 			return nil
 		}
-		return []int{boolToInt(f.Values > 1) * varies, standard, boolToInt(named(f.Name)), boolToInt(f.numbers == 0), f.Values}
+		return []int{boolToInt(f.Values > 1) * varies, standard, boolToInt(isStepName(f.Name)), boolToInt(f.numbers == 0), f.Values}
 	})
 	switch {
 	case name == "" && cases != nil:
 		l.doubt("no column looks like the step")
 	case name == "":
-	case !named(name):
+	case !isStepName(name):
 		l.doubt("%s was taken for the step only because it changes within a case", name)
 	case l.used("step").varies(cases) == 0:
 		l.doubt("%s does not change within a case", name)

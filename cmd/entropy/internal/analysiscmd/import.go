@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -102,24 +101,7 @@ func importFiles(ctx context.Context, a *cli.App, o *importOptions, args []strin
 		return entropy.Errorf(entropy.CodeInternal, "invalid records kept as dead letters: %d", total.Dead).
 			WithHint("list them with: entropy ledger dead ls; after changing the control plane's rules, run: entropy ledger dead replay --all")
 	}
-	return cmp.Or(total.conflict, checkSettingsSaved(files))
-}
-
-// checkSettingsSaved returns an error if all rows of a new source were unfinished. Later imports inherit only the settings of
-// an import that stored events.
-func checkSettingsSaved(files []*eventFile) error {
-	var unsaved []string
-	for _, f := range files {
-		storedEvents := func(g *eventFile) bool { return g.source() == f.source() && !g.previous.At.IsZero() }
-		if f.unfinished > 0 && !f.sourceExists() && !slices.ContainsFunc(files, storedEvents) {
-			unsaved = append(unsaved, "source "+f.source())
-		}
-	}
-	if len(unsaved) == 0 {
-		return nil
-	}
-	return entropy.Errorf(entropy.CodeConflict, "no settings were saved for %s, whose rows have no end time yet", strings.Join(unsaved, " and ")).
-		WithHint("repeat these flags with the next export")
+	return total.conflict
 }
 
 // importCounts counts the records of an import by outcome.
@@ -207,7 +189,7 @@ func prepareImports(ctx context.Context, a *cli.App, in cli.Client, files []*eve
 	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound { // control planes before 0.5.0 have no list
 		return err
 	}
-	earlier = slices.DeleteFunc(earlier, func(m analysis.Import) bool { return m.Events == 0 || fmt.Sprint(m.ID) == replace })
+	earlier = slices.DeleteFunc(earlier, func(m analysis.Import) bool { return m.Events == 0 && m.Invalid > 0 || fmt.Sprint(m.ID) == replace })
 	for _, f := range slices.SortedStableFunc(slices.Values(files), func(x, y *eventFile) int { return cmp.Compare(y.size, x.size) }) {
 		if f.earlier = earlier; f.piped {
 			continue

@@ -1,15 +1,11 @@
 package analysiscmd
 
 import (
-	"encoding/json"
 	"math"
 	"slices"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/ingest"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
@@ -120,15 +116,19 @@ func isColumn(column string) bool { return column != "" && column != noColumn }
 func (l *preview) guessRest(c *columns, given columns) {
 	cases := l.used("case")
 	changes := func(f *field) bool { return f.Use == "" && f.filled > 0 && f.Values > 1 && f.varies(cases) == 1 }
-	for i := range l.Fields {
-		f := &l.Fields[i]
-		named := f.Name == given.duration && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
-		if named || f.isTime() && c.duration == "" && !isColumn(c.value) && changes(f) {
-			l.span(c, f, given)
+	for _, planned := range []bool{false, true} {
+		for i := range l.Fields {
+			f := &l.Fields[i]
+			named := f.Name == given.duration && (f.isTime() || f.numbers == 0 && (f.time > 0 || f.numericDates))
+			if f.isPlanned() == planned && (named || f.isTime() && c.duration == "" && !isColumn(c.value) && changes(f)) {
+				l.span(c, f, given)
+			}
 		}
 	}
-	if f := l.used("step"); f != nil && given.step == "" && l.isOrderStatus(f) {
-		f.Use, c.step = "", ""
+	for use, name := range map[string]*string{"step": &c.step, "outcome": &c.outcome} {
+		if f := l.used(use); f != nil && given.byUse()[use] == "" && l.isOrderStatus(c, f) {
+			f.Use, *name = "", ""
+		}
 	}
 	if c.value == "" && !isColumn(c.duration) {
 		c.value = l.pick("value", func(f *field) []int {
@@ -141,17 +141,11 @@ func (l *preview) guessRest(c *columns, given columns) {
 	l.doubtUnused(c, given, changes)
 }
 
-// isOrderStatus reports whether f tells how far an order has come, such as "billed" or "paid". That changes between exports, and
-// the newest orders always differ from the older ones, so it would raise false alarms as a step or an outcome.
-func (l *preview) isOrderStatus(f *field) bool {
-	return l.orders && statusNames().MatchString(f.Name) && f.verdicts() < 0.5
-}
-
 // doubtUnused records a warning for each unassigned column that varies and could reveal a fault.
 func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bool) {
 	for i := range l.Fields {
 		switch f := &l.Fields[i]; {
-		case !changes(f), l.isOrderStatus(f):
+		case !changes(f), l.isOrderStatus(c, f), l.orders && f.isTime() && f.isPlanned():
 		case f.isTime() && (f.numbers < f.filled || timeNames().MatchString(f.Name)):
 			if given.duration == "" && (!isColumn(c.duration) || c.from != "") {
 				l.doubt("%s looks like a second time, and was not analyzed", f.Name)
@@ -166,57 +160,6 @@ func (l *preview) doubtUnused(c *columns, given columns, changes func(*field) bo
 			l.doubt("%s looks like a duration, but is not a number", f.Name)
 		}
 	}
-}
-
-// longStep is the duration beyond which a step is dated by its end. An export lists an order once it has been delivered, so
-// the order dates in tomorrow's export would lie far back in today's.
-const longStep = 48 * time.Hour
-
-// span checks whether the time column and a second time field hold the start and end of each step, that is, whether one
-// of them is nearly always earlier. If so, their difference is used as the duration. Unless a flag chose the time or
-// duration column, the start then becomes the time column, or the end if most steps exceed longStep.
-func (l *preview) span(c *columns, second *field, given columns) {
-	first := l.used("time")
-	if first == nil || first.Name != c.time {
-		return
-	}
-	firstStyle, secondStyle := first.style(), second.style()
-	before, after, long := 0, 0, 0
-	for row := range min(len(first.cells), len(second.cells)) {
-		x, errX := firstStyle.Parse(first.cells[row])
-		y, errY := secondStyle.Parse(second.cells[row])
-		if errX == nil && errY == nil {
-			before, after = before+boolToInt(y.Before(x)), after+boolToInt(y.After(x))
-			long += boolToInt(y.Sub(x).Abs() > longStep)
-		}
-	}
-	if given.duration == "" && 20*min(before, after) >= max(before, after) {
-		return
-	}
-	l.Doubts = slices.DeleteFunc(l.Doubts, func(d string) bool { return d == "the time could also be "+second.Name })
-	second.Use, c.duration, c.from, c.to = "duration", second.Name, first.Name, second.Name
-	if before > after || before+after == 0 { // if no row shows the order, the time is the end
-		c.from, c.to = c.to, c.from
-	}
-	dated := c.from
-	if 2*long > before+after {
-		dated = c.to
-		l.orders = l.used("case") == nil && (given.duration != "" || 2*second.filled > first.filled)
-	}
-	if dated == second.Name && given.time == "" && given.duration == "" && (l.orders || second.filled >= first.filled) {
-		first.Use, second.Use, c.time, c.duration = "duration", "time", second.Name, first.Name
-	}
-}
-
-// isUnfinished reports whether the events are dated by their end, and rec has a start but no end, as an open order does.
-// A later export supplies the complete row.
-func (c columns) isUnfinished(rec records.Record) bool {
-	var row map[string]json.RawMessage
-	if c.from == "" || c.to != c.time || json.Unmarshal(rec.Data, &row) != nil {
-		return false
-	}
-	hasDigits := func(name string) bool { return strings.ContainsAny(string(row[name]), "0123456789") }
-	return row[c.to] != nil && !hasDigits(c.to) && hasDigits(c.from)
 }
 
 // unused returns the names of the columns that are not analyzed.

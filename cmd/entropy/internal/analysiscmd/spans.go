@@ -1,0 +1,125 @@
+package analysiscmd
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+)
+
+// This file detects tables whose rows have a start and an end, such as lists of orders.
+
+var (
+	deliveryNames = lazyregexp.New(`(?i)deliver(ed|y)|shipped|ship(ping|ment)?[._ -]?date|received|receipt|arriv|liefer(t|datum)|wareneingang`)
+	plannedNames  = lazyregexp.New(`(?i)promis|schedul|requir|expect|estimat|planned|deadline|(^|[._ -])(due|eta$)`)
+)
+
+// isDelivery reports whether a column is named like the actual end of an order.
+func isDelivery(name string) bool {
+	return deliveryNames().MatchString(name) && !plannedNames().MatchString(name)
+}
+
+// isPlanned reports whether a field is named like a time at which something should happen. Actual times are preferred.
+func (f *field) isPlanned() bool { return plannedNames().MatchString(f.Name) }
+
+func hasDigits(s string) bool { return strings.ContainsAny(s, "0123456789") }
+
+// maxPlaceholders is how many different texts, such as "N/A" and "TBD", may stand for a missing time in one column.
+const maxPlaceholders = 5
+
+// dropPlaceholders makes the placeholders in a column of times count as empty cells.
+func (f *field) dropPlaceholders() {
+	if f.time == 0 || f.time == f.filled {
+		return
+	}
+	g := *f
+	g.seen, g.Examples, g.cells = map[string]int{}, nil, nil
+	g.Values, g.filled, g.time, g.numbers, g.dates, g.clocks = 0, 0, 0, 0, 0, 0
+	for row, cell := range f.cells {
+		if hasDigits(cell) {
+			g.add(cell, row)
+		}
+	}
+	if g.isTime() && f.Values-g.Values <= maxPlaceholders {
+		*f = g
+	}
+}
+
+// longStep is the duration beyond which a step is dated by its end. An export lists an order once it has been delivered, so
+// the order dates in tomorrow's export would lie far back in today's.
+const longStep = 48 * time.Hour
+
+// span checks whether the time column and a second time field hold the start and end of each step, that is, whether one
+// of them is nearly always earlier. If so, their difference is used as the duration. Unless a flag chose the time or
+// duration column, the start then becomes the time column, or the end if most steps exceed longStep.
+func (l *preview) span(c *columns, second *field, given columns) {
+	first := l.used("time")
+	if first == nil || first.Name != c.time {
+		return
+	}
+	firstStyle, secondStyle := first.style(), second.style()
+	before, after, long := 0, 0, 0
+	for row := range min(len(first.cells), len(second.cells)) {
+		x, errX := firstStyle.Parse(first.cells[row])
+		y, errY := secondStyle.Parse(second.cells[row])
+		if errX == nil && errY == nil {
+			before, after = before+boolToInt(y.Before(x)), after+boolToInt(y.After(x))
+			long += boolToInt(y.Sub(x).Abs() > longStep)
+		}
+	}
+	if given.duration == "" && 20*min(before, after) >= max(before, after) {
+		return
+	}
+	l.Doubts = slices.DeleteFunc(l.Doubts, func(d string) bool { return d == "the time could also be "+second.Name })
+	second.Use, c.duration, c.from, c.to = "duration", second.Name, first.Name, second.Name
+	if before > after || before+after == 0 { // if no row shows the order, the time is the end
+		c.from, c.to = c.to, c.from
+	}
+	dated := c.from
+	if 2*long > before+after {
+		dated = c.to
+		l.orders = l.used("case") == nil && (given.duration != "" || isDelivery(c.to) || 2*second.filled > first.filled)
+	}
+	if dated == second.Name && given.time == "" && given.duration == "" && (l.orders || second.filled >= first.filled) {
+		first.Use, second.Use, c.time, c.duration = "duration", "time", second.Name, first.Name
+	}
+}
+
+// isUnfinished reports whether the events are dated by their end, and rec has a start but no end, as an open order does.
+// A later export supplies the complete row.
+func (c columns) isUnfinished(rec records.Record) bool {
+	var row map[string]json.RawMessage
+	if c.from == "" || c.to != c.time || json.Unmarshal(rec.Data, &row) != nil {
+		return false
+	}
+	return row[c.to] != nil && !hasDigits(string(row[c.to])) && hasDigits(string(row[c.from]))
+}
+
+// isOrderStatus reports whether f tells how far an order has come, such as "billed" or "paid". That changes between exports, and
+// the newest orders always differ from the older ones, so it would raise false alarms as a step or an outcome. If the rows
+// do not end in a delivery, they may be long jobs, for which a status such as "completed" is the outcome.
+func (l *preview) isOrderStatus(c *columns, f *field) bool {
+	return l.orders && statusNames().MatchString(f.Name) && (f.verdicts() < 0.5 || isDelivery(c.to))
+}
+
+// areOrderLines reports whether the rows of a case, as l has detected it, are the lines of one order rather than its steps.
+// end is the column at which the orders would end.
+func (l *preview) areOrderLines(end string) bool {
+	step := l.used("step")
+	return step == nil || step.varies(l.used("case")) == 0 || !isStepName(step.Name) && isDelivery(end)
+}
+
+// emptyDelivery returns the name of a column of delivery times that no row has filled in yet, or "".
+func (l *preview) emptyDelivery() string {
+	for i := range l.Fields {
+		f := &l.Fields[i]
+		dated := timeNames().MatchString(f.Name) || strings.HasSuffix(strings.ToLower(f.Name), "ed")
+		if isDelivery(f.Name) && dated && f.Values <= 1 && !slices.ContainsFunc(f.Examples, hasDigits) {
+			return f.Name
+		}
+	}
+	return ""
+}
