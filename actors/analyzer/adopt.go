@@ -8,9 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 )
 
-// Adopt accepts the anomalies of an entity's step as normal, at a user's request: in its durations, outcomes, timing,
-// reported values or number of occurrences per case. Whatever has no anomaly keeps its baseline, so a change in it is
-// still reported. Adopt returns false if the series is not tracked.
+// Adopt accepts the open anomalies of an entity's step as normal, or else its recent ones, at a user's request: in its durations,
+// outcomes, timing, reported values or number of occurrences per case. Whatever has no anomaly keeps its baseline, so a change
+// in it is still reported. Adopt returns false if the series is not tracked.
 func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	class, _ := entropy.SplitEntity(entity)
 	if k := a.kinds[class]; k != nil {
@@ -21,6 +21,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	if !ok {
 		return false
 	}
+	ended := len(a.ended)
 	a.adoptDurations(s, at)
 	if x := s.outcomes; x != nil && !x.opened.IsZero() {
 		a.adoptOutcomes(s, at)
@@ -30,8 +31,20 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 		a.levelEnded(w, at, EndedAdopted)
 		a.values.Remove(id) // relearned from the next value
 	}
-	a.adoptAbsences(s, at)
+	if a.adoptAbsences(s, at); len(a.ended) == ended {
+		a.adoptSpikes(id, s)
+	}
 	return true
+}
+
+// adoptSpikes relearns the runs or values of a series if they had an alarm recently. A spike is over before a user can adopt it.
+func (a *Analyzer) adoptSpikes(id seriesID, s *series) {
+	if r := s.runs; r != nil && !r.ended.IsZero() && s.latestWindow().Sub(r.ended) < a.config.Adopt {
+		*r = runs{}
+	}
+	if w, ok := a.values.Peek(id); ok && w.latest.Sub(w.reported) < a.config.Adopt {
+		a.values.Remove(id)
+	}
 }
 
 // adoptDurations ends a series' alarms about its durations. The runs since the alarm start the new baseline.
@@ -43,7 +56,13 @@ func (a *Analyzer) adoptDurations(s *series, at time.Time) {
 	if s.runs != nil {
 		since = s.runs.sinceAlarm
 	}
-	if a.adopt(s, at); since != nil {
+	if s.deviating() || s.runs.faulty > 2 {
+		a.adopt(s, at)
+	} else { // so few runs do not change a window, which keeps its baseline
+		a.runEnded(s, at, EndedAdopted)
+		*s.runs = runs{}
+	}
+	if since != nil {
 		s.runs.took = *since
 	}
 }

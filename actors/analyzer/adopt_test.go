@@ -66,3 +66,40 @@ func TestAdoptingAUsualStepHidesNoRepeat(t *testing.T) {
 		t.Error("no alarm")
 	}
 }
+
+// A spike can be adopted after it has ended. Adopting one that is still open hides no lasting change.
+func TestAdoptingASpike(t *testing.T) {
+	for _, timed := range []bool{false, true} {
+		for _, open := range []bool{false, true} {
+			a, n := New(Config{Zone: time.UTC}), 0
+			days := func(count int, factor float64) int {
+				var all []Observation
+				for range count {
+					n++
+					x := factor * float64(100+n*7%11)
+					all = append(all, Observation{Entity: "job:a", Step: "run", At: monday.Add(time.Hour).AddDate(0, 0, n),
+						Timed: timed, Latency: time.Duration(x) * time.Second, Valued: true, Value: x})
+				}
+				return len(alarms(feed(a, all)))
+			}
+			if days(300, 1); days(1, 4) != 1 {
+				t.Fatalf("timed %v: the spike raised no alarm", timed)
+			}
+			if !open {
+				days(3, 1)
+			}
+			a.Adopt("job:a", "run", a.newest)
+			if open && timed {
+				if days(100, 0.1) == 0 {
+					t.Error("a lasting speed-up raised no alarm")
+				}
+				continue
+			}
+			for _, gap := range []int{2, 8, 4, 9, 3} {
+				if days(gap, 1)+days(1, 4) > 0 {
+					t.Errorf("timed %v, open %v: an alarm on day %d", timed, open, n)
+				}
+			}
+		}
+	}
+}

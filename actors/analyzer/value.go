@@ -15,6 +15,7 @@ type watched struct {
 	id       seriesID
 	detector *numeric.Detector
 	latest   time.Time
+	reported time.Time // time of its last alarm
 	levels
 	trace  sketch.Trace
 	normal stat.Envelope // distribution of the surprisal of its normal values
@@ -55,7 +56,7 @@ func (a *Analyzer) value(o *Observation) {
 	a.recordTest(Value, p)
 	regular := w.each.isRegularPeak(o.At, x)
 	if a.level(o, w, x, regular) {
-		w.quiet = numeric.Shipped().Pause
+		w.quiet, w.reported = numeric.Shipped().Pause, o.At
 		return
 	}
 	if !r.Alarm || regular {
@@ -79,6 +80,9 @@ func (a *Analyzer) value(o *Observation) {
 	}
 	if x < r.Usual {
 		d.Direction = "below"
+	}
+	if d.Bounded {
+		w.reported = o.At
 	}
 	a.found = append(a.found, d)
 }

@@ -136,7 +136,7 @@ func (l *preview) guess(given columns) columns {
 		return c
 	}
 	given.caseID = noColumn
-	if orders := caseless.guessRoles(given); caseless.orders && l.areOrderLines(orders.to) {
+	if orders := caseless.guessRoles(given); caseless.orders && l.areOrderLines(orders) {
 		*l = caseless
 		return orders
 	}
@@ -217,13 +217,14 @@ func (l *preview) guessCase() string {
 func (l *preview) guessTime() string {
 	cases := l.used("case")
 	clock := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == "" && f.filled > 0 && 10*f.clocks >= 9*f.filled })
+	delivered := slices.ContainsFunc(l.Fields, func(f field) bool { return isDelivery(f.Name) })
 	name := l.pick("time", func(f *field) []int {
 		if !f.isTime() || 2*f.filled <= l.Records {
 			return nil
 		}
 		joined := clock >= 0 && f.dates == f.filled
 		return []int{max(f.varies(cases), boolToInt(joined)), boolToInt(f.dates < f.filled || joined),
-			rank(f.Name, standardTimes), boolToInt(!f.isPlanned()), boolToInt(timeNames().MatchString(f.Name)), f.Values}
+			rank(f.Name, standardTimes), boolToInt(!delivered || !f.isPlanned()), boolToInt(timeNames().MatchString(f.Name)), f.Values}
 	})
 	f := l.used("time")
 	switch {

@@ -30,7 +30,7 @@ func (f *eventFile) chooseKey() (string, error) {
 	key := strings.Join(names, ",")
 	for i := range f.earlier {
 		m := &f.earlier[i]
-		if m.Source != f.source() {
+		if m.Source != f.source() || key != "" && m.Finished && m.Events == 0 {
 			continue
 		}
 		if key != "" && key != m.Mapping["key"] {

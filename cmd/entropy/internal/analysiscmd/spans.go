@@ -13,7 +13,9 @@ import (
 // This file detects tables whose rows have a start and an end, such as lists of orders.
 
 var (
-	deliveryNames = lazyregexp.New(`(?i)deliver(ed|y)|shipped|ship(ping|ment)?[._ -]?date|received|receipt|arriv|liefer(t|datum)|wareneingang`)
+	deliveryNames = lazyregexp.New(`(?i)deliver(ed|y)|shipped|ship(ping|ment)?[._ -]?date|(^|(date|goods)[._ -]?)recei(ved|pt)|arriv|liefer(t|datum)|wareneingang`)
+	failureWords  = lazyregexp.New(`(?i)^(fail(ed|ure)?|error|time(d)?[_ ]?out)$`)
+	booleanWords  = lazyregexp.New(`(?i)^(true|false|yes|no|y|n)$`)
 	plannedNames  = lazyregexp.New(`(?i)promis|schedul|requir|expect|estimat|planned|deadline|(^|[._ -])(due|eta$)`)
 )
 
@@ -99,25 +101,28 @@ func (c columns) isUnfinished(rec records.Record) bool {
 }
 
 // isOrderStatus reports whether f tells how far an order has come, such as "billed" or "paid". That changes between exports, and
-// the newest orders always differ from the older ones, so it would raise false alarms as a step or an outcome. If the rows
-// do not end in a delivery, they may be long jobs, for which a status such as "completed" is the outcome.
+// the newest orders always differ from the older ones, so it would raise false alarms as a step or an outcome. A status such as
+// "completed" is an outcome if some rows have failed, or if the rows do not end in a delivery and may thus be long jobs.
 func (l *preview) isOrderStatus(c *columns, f *field) bool {
-	return l.orders && statusNames().MatchString(f.Name) && (f.verdicts() < 0.5 || isDelivery(c.to))
+	return l.orders && statusNames().MatchString(f.Name) &&
+		(f.verdicts() < 0.5 || isDelivery(c.to) && !slices.ContainsFunc(f.cells, failureWords().MatchString))
 }
 
 // areOrderLines reports whether the rows of a case, as l has detected it, are the lines of one order rather than its steps.
-// end is the column at which the orders would end.
-func (l *preview) areOrderLines(end string) bool {
-	step := l.used("step")
-	return step == nil || step.varies(l.used("case")) == 0 || !isStepName(step.Name) && isDelivery(end)
+// The argument has the columns of the orders. Their lines may differ in a column such as the product, but share their start.
+func (l *preview) areOrderLines(orders columns) bool {
+	step, cases := l.used("step"), l.used("case")
+	sharedStart := slices.ContainsFunc(l.Fields, func(f field) bool { return f.Name == orders.from && f.varies(cases) == 0 })
+	return step == nil || step.varies(cases) == 0 || sharedStart && !isStepName(step.Name) && isDelivery(orders.to)
 }
 
 // emptyDelivery returns the name of a column of delivery times that no row has filled in yet, or "".
 func (l *preview) emptyDelivery() string {
 	for i := range l.Fields {
 		f := &l.Fields[i]
+		text := strings.Join(f.Examples, "")
 		dated := timeNames().MatchString(f.Name) || strings.HasSuffix(strings.ToLower(f.Name), "ed")
-		if isDelivery(f.Name) && dated && f.Values <= 1 && !slices.ContainsFunc(f.Examples, hasDigits) {
+		if isDelivery(f.Name) && dated && f.Values <= 1 && !hasDigits(text) && !booleanWords().MatchString(text) {
 			return f.Name
 		}
 	}

@@ -33,7 +33,7 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if !slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] || entropy.IsPeerChannel(d.Channel) }) {
-			a.Notef("this step has no open anomaly, so its usual durations, outcomes and numbers are unchanged; if a change raises an alarm, adopt it then")
+			a.Notef("this step has no open anomaly, so only recent ones are accepted; a change that has raised no alarm yet can still raise one")
 		}
 		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})
