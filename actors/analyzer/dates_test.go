@@ -2,6 +2,7 @@ package analyzer
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -120,5 +121,32 @@ func TestSteadyAfterAPause(t *testing.T) {
 		if listed, alarm := len(found) > 0, len(alarms(found)) > 0; listed != c.listed || alarm != c.alarm {
 			t.Errorf("%+v: listed %v, alarm %v", c, listed, alarm)
 		}
+	}
+}
+
+// Lead times that vary widely raise no alarm. Those that keep exceeding all earlier ones do.
+func TestVariedLeadTimesGrow(t *testing.T) {
+	missed := 0
+	for seed := range uint64(200) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		a, at := New(Config{Zone: time.UTC}), time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+		deliver := func(n, least, most int) bool {
+			var all []Observation
+			for range n {
+				at = at.AddDate(0, 0, 1+r.IntN(7))
+				all = append(all, Observation{Entity: "supplier:a", Step: "delivered", At: at,
+					Timed: true, Latency: time.Duration(least+r.IntN(most-least+1)) * oneDay})
+			}
+			return slices.ContainsFunc(alarms(feed(a, all)), func(d Deviation) bool { return d.Channel == Run })
+		}
+		if deliver(40, 1, 20); deliver(80, 1, 20) {
+			t.Errorf("seed %d: a false alarm", seed)
+		}
+		if !deliver(10, 22, 40) {
+			missed++
+		}
+	}
+	if missed > 2 {
+		t.Errorf("%d of 200 slowdowns raised no alarm within ten deliveries", missed)
 	}
 }

@@ -46,6 +46,8 @@ const (
 	rareRuns = 12
 	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
+	// rankedRuns is how many long runs in a row are evidence by their number alone.
+	rankedRuns = 6
 	// fewRuns is the minimum number of earlier runs needed to test a run.
 	fewRuns = 8
 	// monthlyChance is the significance level for a monthly job's run: a third of its false alarm budget.
@@ -66,6 +68,16 @@ func (r *runs) add(o *Observation, e *baseline.Expectation, p float64, gap time.
 	}
 	s.counted, s.sum, s.at = s.counted+1, s.sum+evidence, o.At
 	return min(1, s.counted*stat.ChiSquareTail(2*s.sum, 2*s.counted))
+}
+
+// rankChance returns the probability that as many runs in a row as the streak has exceed the 95th percentile of n earlier ones.
+// It assumes no distribution, whereas a log-normal tail is far too long for durations that vary widely up to a limit.
+func (r *runs) rankChance(n float64) float64 {
+	p := 1.0
+	for k := 1.0; k <= r.streak.counted && r.streak.counted >= rankedRuns; k++ {
+		p *= max((0.05*n+k)/(n+k), r.long.burstiness())
+	}
+	return p
 }
 
 // learn adds a run, and the streak before it, to the baseline.
@@ -126,6 +138,8 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 		r.past.learnPeak(o.At, float64(o.Latency))
 	case long:
 		a.longRun(o, s, stated)
+	case step > 0 && o.Latency > r.limit && len(r.streak.took) > 0 && len(r.streak.took) < maxStreak:
+		r.streak.took = append(r.streak.took, o.Latency) // dates are too coarse to tell whether this run ends the streak
 	default:
 		if r.limit > 0 && stated {
 			a.recordTest(Run, 1)
@@ -160,6 +174,9 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		}
 		if together := r.add(o, &e, alone, gap); p > limit && (rare || r.conclusive(&e, stated)) {
 			p, limit = min(p, together), max(limit, a.chanceAfter(r.long.n(), perDay))
+		}
+		if p > limit && rare {
+			p = min(p, r.rankChance(e.N))
 		}
 	}
 	if stated {
