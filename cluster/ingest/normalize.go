@@ -348,10 +348,10 @@ func parseTime(style *when.Style, v any) (time.Time, error) {
 	return style.Parse(s)
 }
 
-// noTime reports whether a value is absent, or a placeholder without digits such as "N/A".
+// noTime reports whether a value is absent, or a placeholder such as "N/A".
 func noTime(v any) bool {
 	s, text := v.(string)
-	return v == nil || text && !strings.ContainsAny(s, "0123456789")
+	return v == nil || text && when.IsPlaceholder(s)
 }
 
 // tag returns value, or Other if it would exceed the limit on a tag's distinct values.

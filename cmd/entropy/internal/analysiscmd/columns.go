@@ -155,7 +155,7 @@ func (l *preview) guessRoles(c columns) columns {
 	given := c
 	l.guessMeasuresByName(&c.measures)
 	if c.entity == "" {
-		c.entity = l.pick("entity", entityScore)
+		c.entity = l.pick("entity", l.entityScore)
 	}
 	if c.caseID == "" {
 		c.caseID = l.guessCase()
@@ -178,8 +178,8 @@ func (l *preview) guessRoles(c columns) columns {
 	return c
 }
 
-func entityScore(f *field) []int {
-	if f.recurs() {
+func (l *preview) entityScore(f *field) []int {
+	if f.recurs() || supplierNames().MatchString(f.Name) && l.hasDeliveries() {
 		return []int{1}
 	}
 	if f.Values > 100 || f.isTime() || !f.repeats() || !entityNames().MatchString(f.Name) || strings.HasPrefix(f.Name, "case:") {
@@ -217,14 +217,13 @@ func (l *preview) guessCase() string {
 func (l *preview) guessTime() string {
 	cases := l.used("case")
 	clock := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == "" && f.filled > 0 && 10*f.clocks >= 9*f.filled })
-	delivered := slices.ContainsFunc(l.Fields, func(f field) bool { return isDelivery(f.Name) })
 	name := l.pick("time", func(f *field) []int {
 		if !f.isTime() || 2*f.filled <= l.Records {
 			return nil
 		}
 		joined := clock >= 0 && f.dates == f.filled
 		return []int{max(f.varies(cases), boolToInt(joined)), boolToInt(f.dates < f.filled || joined),
-			rank(f.Name, standardTimes), boolToInt(!delivered || !f.isPlanned()), boolToInt(timeNames().MatchString(f.Name)), f.Values}
+			rank(f.Name, standardTimes), boolToInt(!l.hasDeliveries() || !f.isPlanned()), boolToInt(timeNames().MatchString(f.Name)), f.Values}
 	})
 	f := l.used("time")
 	switch {

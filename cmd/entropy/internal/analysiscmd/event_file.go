@@ -44,7 +44,7 @@ type eventFile struct {
 	equal       records.Equals
 	previous    records.Event
 	discarded   int
-	unfinished  int
+	unfinished  unfinishedRows
 	sorter      records.Sorter
 	first, last time.Time // the span of the sorted events
 	bytes       int64     // their size
@@ -205,6 +205,10 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 		return e
 	}
 	o, kept, err := f.normalize(rec.Data, e.Equal)
+	if !f.raw && (err != nil || o.Event.TS.After(f.now)) && f.look.columns.isUnfinished(rec) {
+		f.noteUnfinished(rec)
+		return nil
+	}
 	if err == nil && kept && f.look.columns.key != "" {
 		err = f.identify(&o, rec.Data)
 	}
@@ -216,9 +220,6 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 		f.previous = *e
 	case f.raw: // the control plane may still read it, so it stays behind its predecessor
 		e.At, e.Case = f.previous.At, f.previous.Case
-	case err != nil && f.look.columns.isUnfinished(rec):
-		f.unfinished++
-		return nil
 	case err != nil:
 		e.Wrong = err.Error()
 	default:

@@ -171,13 +171,10 @@ func (f *eventFile) chooseColumns() error {
 	if c.key, err = f.chooseKey(); err != nil {
 		return err
 	}
-	if end := l.emptyDelivery(); end != "" && named.time == "" && !isDelivery(c.time) {
-		flags := cli.ShellWords([]string{"--time", end, "--duration", c.time, "--entity", cmp.Or(c.entity, noColumn)})
-		if c.key != "" { // the rows could not be imported again once they have an end
-			return cli.Usagef("%s: cannot detect the columns, because no row has a time in %s", f.name, end).
-				WithHint("if these are open orders, add %s; otherwise name the time with --time", flags)
+	if named.time == "" {
+		if err := l.checkTimes(c); err != nil {
+			return err
 		}
-		l.doubt("no row has a time in %s; if these are open orders, import them with %s instead", end, flags)
 	}
 	if x := l.used("case"); o.sends && isColumn(named.caseID) && x != nil && x.Values == x.filled && !isColumn(c.step) && isColumn(c.entity) {
 		l.doubt("with --case, a %s that stops can be missed; import the source again with --key %s and without --case", c.entity, cmp.Or(c.key, c.caseID))

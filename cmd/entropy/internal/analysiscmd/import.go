@@ -248,13 +248,16 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	}
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
-		total.Unfinished += f.unfinished
+		total.Unfinished += f.unfinished.count
 		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
 			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
 				f.name, cli.Stamp(&last))
 		}
 	}
-	return b.session.end(ctx, total, err)
+	if err = b.session.end(ctx, total, err); err == nil {
+		slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) }).warnReopened(ctx, in)
+	}
+	return err
 }
 
 func (b *batch) sendSorted(ctx context.Context, files []*eventFile) error {

@@ -72,18 +72,28 @@ func (f *eventFile) identify(o *entropy.Observation, record []byte) error {
 	if err := json.Unmarshal(record, &row); err != nil {
 		return err
 	}
-	key := f.source()
-	for name := range strings.SplitSeq(f.look.columns.key, ",") {
-		value := strings.Trim(string(row[name]), `" `)
-		if value == "" || value == "null" {
-			return fmt.Errorf("its key %s is empty", name)
-		}
-		key += "\x00" + strings.TrimLeft(strings.TrimSuffix(value, ".0"), "0") // tools rewrite 007 as 7 or 7.0
+	id, err := f.keyID(row)
+	if err != nil {
+		return err
 	}
-	if f.equal.Next([]byte(key)) > 0 {
+	if f.equal.Next([]byte(id)) > 0 {
 		return errRepeatedKey
 	}
-	id := fmt.Sprintf("key-%.16x", sha256.Sum256([]byte(key)))
 	o.Event.ID, o.Body = id, bytes.ReplaceAll(o.Body, []byte(o.Event.ID), []byte(id))
 	return nil
 }
+
+// keyID returns the ID of the event that has a row's key.
+func (f *eventFile) keyID(row map[string]json.RawMessage) (string, error) {
+	key := f.source()
+	for name := range strings.SplitSeq(f.look.columns.key, ",") {
+		value := cellText(row[name])
+		if value == "" || value == "null" {
+			return "", fmt.Errorf("its key %s is empty", name)
+		}
+		key += "\x00" + strings.TrimLeft(strings.TrimSuffix(value, ".0"), "0") // tools rewrite 007 as 7 or 7.0
+	}
+	return fmt.Sprintf("key-%.16x", sha256.Sum256([]byte(key))), nil
+}
+
+func cellText(cell json.RawMessage) string { return strings.Trim(string(cell), `" `) }

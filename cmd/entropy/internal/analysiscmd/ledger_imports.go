@@ -79,6 +79,9 @@ func importID(s string) (int64, error) {
 
 func describeChange(c analysis.ImportChange) string {
 	text := fmt.Sprintf("events removed: %d, findings withdrawn: %d", c.Removed, c.Findings)
+	if c.Findings > 0 && c.Moved > 0 {
+		text += " (those that still apply are found again)"
+	}
 	if c.Kept > 0 {
 		text += fmt.Sprintf(", events kept because they also arrived in another way: %d", c.Kept)
 	}

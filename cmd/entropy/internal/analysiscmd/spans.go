@@ -6,14 +6,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // This file detects tables whose rows have a start and an end, such as lists of orders.
 
 var (
 	deliveryNames = lazyregexp.New(`(?i)deliver(ed|y)|shipped|ship(ping|ment)?[._ -]?date|(^|(date|goods)[._ -]?)recei(ved|pt)|arriv|liefer(t|datum)|wareneingang`)
+	supplierNames = lazyregexp.New(`(?i)^(supplier|vendor)([._ -]?(name|id|no|number|code))?$`)
+	dateNames     = lazyregexp.New(`(?i)(^|[._ -])date([._ -]|$)`)
 	failureWords  = lazyregexp.New(`(?i)^(fail(ed|ure)?|error|time(d)?[_ ]?out)$`)
 	booleanWords  = lazyregexp.New(`(?i)^(true|false|yes|no|y|n)$`)
 	plannedNames  = lazyregexp.New(`(?i)promis|schedul|requir|expect|estimat|planned|deadline|(^|[._ -])(due|eta$)`)
@@ -27,10 +31,13 @@ func isDelivery(name string) bool {
 // isPlanned reports whether a field is named like a time at which something should happen. Actual times are preferred.
 func (f *field) isPlanned() bool { return plannedNames().MatchString(f.Name) }
 
-func hasDigits(s string) bool { return strings.ContainsAny(s, "0123456789") }
+// hasDeliveries reports whether a column is named like the end of an order.
+func (l *preview) hasDeliveries() bool {
+	return slices.ContainsFunc(l.names, isDelivery)
+}
 
 // maxPlaceholders is how many different texts, such as "N/A" and "TBD", may stand for a missing time in one column.
-const maxPlaceholders = 5
+const maxPlaceholders = 8
 
 // dropPlaceholders makes the placeholders in a column of times count as empty cells.
 func (f *field) dropPlaceholders() {
@@ -41,7 +48,7 @@ func (f *field) dropPlaceholders() {
 	g.seen, g.Examples, g.cells = map[string]int{}, nil, nil
 	g.Values, g.filled, g.time, g.numbers, g.dates, g.clocks = 0, 0, 0, 0, 0, 0
 	for row, cell := range f.cells {
-		if hasDigits(cell) {
+		if !when.IsPlaceholder(cell) {
 			g.add(cell, row)
 		}
 	}
@@ -97,7 +104,7 @@ func (c columns) isUnfinished(rec records.Record) bool {
 	if c.from == "" || c.to != c.time || json.Unmarshal(rec.Data, &row) != nil {
 		return false
 	}
-	return row[c.to] != nil && !hasDigits(string(row[c.to])) && hasDigits(string(row[c.from]))
+	return row[c.to] != nil && when.IsPlaceholder(cellText(row[c.to])) && !when.IsPlaceholder(cellText(row[c.from]))
 }
 
 // isOrderStatus reports whether f tells how far an order has come, such as "billed" or "paid". That changes between exports, and
@@ -116,15 +123,33 @@ func (l *preview) areOrderLines(orders columns) bool {
 	return step == nil || step.varies(cases) == 0 || sharedStart && !isStepName(step.Name) && isDelivery(orders.to)
 }
 
-// emptyDelivery returns the name of a column of delivery times that no row has filled in yet, or "".
-func (l *preview) emptyDelivery() string {
+// isEmptyTime reports whether a field is named like a date, but no row has filled it in yet.
+func (f *field) isEmptyTime() bool {
+	text := strings.Join(f.Examples, "")
+	dated := timeNames().MatchString(f.Name) || strings.HasSuffix(strings.ToLower(f.Name), "ed")
+	return (dateNames().MatchString(f.Name) || isDelivery(f.Name) && dated) && f.Values <= 1 && when.IsPlaceholder(text) && !booleanWords().MatchString(text)
+}
+
+// checkTimes checks that the detected times are the only choice: at most a start and an end, both with values. Otherwise it refuses
+// a file with a key, whose settings all later exports would inherit.
+func (l *preview) checkTimes(c columns) error {
+	var names []string
+	empty := ""
 	for i := range l.Fields {
-		f := &l.Fields[i]
-		text := strings.Join(f.Examples, "")
-		dated := timeNames().MatchString(f.Name) || strings.HasSuffix(strings.ToLower(f.Name), "ed")
-		if isDelivery(f.Name) && dated && f.Values <= 1 && !hasDigits(text) && !booleanWords().MatchString(text) {
-			return f.Name
+		switch f := &l.Fields[i]; {
+		case f.isPlanned():
+		case f.isEmptyTime():
+			names, empty = append(names, f.Name), f.Name
+		case f.isTime() && (f.numbers < f.filled || timeNames().MatchString(f.Name)):
+			names = append(names, f.Name)
 		}
 	}
-	return ""
+	if c.key != "" && (len(names) > 2 || empty != "") {
+		return cli.Usagef("%s: cannot tell which of these times to analyze: %s", l.File, strings.Join(names, ", ")).
+			WithHint("name the columns, for lead times as --time END --duration START --entity SUPPLIER; later exports inherit them")
+	}
+	if isDelivery(empty) && !isDelivery(c.time) {
+		l.doubt("no row has a time in %s; if these are open orders, name it with --time, and their start with --duration", empty)
+	}
+	return nil
 }

@@ -212,7 +212,7 @@ func adoption(d *entropy.Deviation) string {
 	if d.Direction == "slower" || d.Channel == analyzer.Stalled {
 		still = "still slow"
 	}
-	return fmt.Sprintf("; %s on %s, when it was adopted as normal (automatic after 21 days)", still, d.EndedAt.UTC().Format("01-02"))
+	return fmt.Sprintf("; %s on %s, when it was adopted as normal (by a user, or after 21 days)", still, d.EndedAt.UTC().Format("01-02"))
 }
 
 // pastTime parses an RFC 3339 time, or a duration before now.

@@ -16,6 +16,7 @@ made it slower. Its open anomalies end, and the analyzer learns again what they 
 Whatever has no anomaly keeps its baseline. Without this command, a change becomes the baseline
 once it has lasted for 21 days.
 
+For a temporary change, such as a holiday, use surprise mute, which keeps the baseline.
 To retire a source that has stopped for good, name source:NAME and the step events.`
 
 func surpriseAdoptCommand(a *cli.App) *cobra.Command {
@@ -34,6 +35,9 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		}
 		if !slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] || entropy.IsPeerChannel(d.Channel) }) {
 			a.Notef("this step has no open anomaly, so only recent ones are accepted; a change that has raised no alarm yet can still raise one")
+		}
+		if slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] && d.Channel == "missing" && d.Bounded }) {
+			a.Notef("another pause raises no alarm until the usual gaps are learned again; for a temporary pause, use surprise mute instead")
 		}
 		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})

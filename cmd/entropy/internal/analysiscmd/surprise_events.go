@@ -163,8 +163,8 @@ func (f *fileFlags) prepare(ctx context.Context, file *eventFile, files int) err
 	if err := file.sort(ctx, files); err != nil {
 		return err
 	}
-	if file.unfinished > 0 {
-		file.a.Notef("%s: skipped %d records that have no end time yet", file.name, file.unfinished)
+	if file.unfinished.count > 0 {
+		file.a.Notef("%s: skipped %d records that have no end time yet", file.name, file.unfinished.count)
 	}
 	return file.cut
 }
