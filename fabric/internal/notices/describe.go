@@ -54,6 +54,8 @@ type alarm struct {
 	outcome string        // if set, this value ends the earlier alarm with the same rule.ID, and says how
 	repeat  bool          // it was found again after an import changed, so it can only continue an incident
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
+
+	withdrawn *alarm // the alarm that ends, if a correction has removed its event from the ledger
 }
 
 // budget returns the category whose hourly limit an alarm counts against, so that a flood of one kind cannot
@@ -226,6 +228,9 @@ func describeEnd(e *entropy.Event) *alarm {
 	}
 	if !entropy.IsPeerChannel(r.Channel) {
 		a.rule.ID = fmt.Sprint(anomalyTopic(e, r.Step, r.Channel), e.CorrelationID, r.From.UnixNano())
+	}
+	if a.outcome == imports.WithdrawnOutcome {
+		a.withdrawn = describeAnomaly(e, &entropy.DeviationAttrs{Step: r.Step, Channel: r.Channel, Window: entropy.TimeWindow{From: r.From}})
 	}
 	return a
 }

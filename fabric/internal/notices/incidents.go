@@ -308,6 +308,9 @@ func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 // restoreAlarm replays a past alarm into each target's incidents. Unless the "news" argument is true, the alarm opens a
 // new incident only for the targets that were already notified of it.
 func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, news bool) {
+	if a.withdrawn != nil {
+		n.restoreAlarm(ctx, a.withdrawn, at, false)
+	}
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {

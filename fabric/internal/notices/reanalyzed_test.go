@@ -47,3 +47,25 @@ func TestAnAlarmInAnExportIsSent(t *testing.T) {
 		}
 	}
 }
+
+// A correction removes an alarm from the ledger. Its target still hears how it ends, also after a restart.
+func TestAWithdrawnAlarmEnds(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		for _, foundAgain := range []bool{false, true} {
+			l, want := newTimeline(t, restarts), "Resolved: anomaly in supplier:a.*it was withdrawn"
+			slow := func() entropy.Event { return deviation("supplier:a", "delivered", "run") }
+			l.happen(slow())
+			l.pass(time.Hour)
+			end, again := ended(slow(), "forgotten"), slow()
+			l.rows, end.Tags["outcome"], again.Tags[imports.ReanalyzedTag] = nil, imports.WithdrawnOutcome, "1m"
+			if l.happen(end); foundAgain {
+				l.happen(again)
+				l.pass(time.Hour)
+				l.happen(ended(slow(), "normal"))
+				want = "Resolved: .*back to normal"
+			}
+			l.pass(time.Hour)
+			l.want("Alarm: anomaly in supplier:a", want)
+		}
+	}
+}

@@ -95,6 +95,9 @@ func alarmKey(e *entropy.Event) string {
 	return e.EntityID + "\x00" + e.Tags["step"] + "\x00" + channel + "\x00" + e.CorrelationID
 }
 
+// WithdrawnOutcome is the tag "outcome" of the events that [Withdrawal.Ends] returns.
+const WithdrawnOutcome = "it was withdrawn, because its events were corrected or removed"
+
 // Ends returns a recovery event, without an ID, for each withdrawn deviation that was open. Rules and incidents
 // would otherwise wait for it forever.
 func (w *Withdrawal) Ends(now time.Time) (ends []entropy.Event) {
@@ -106,7 +109,7 @@ func (w *Withdrawal) Ends(now time.Time) (ends []entropy.Event) {
 		}
 		attrs, _ := json.Marshal(entropy.RecoveredAttrs{Step: d.Step, Channel: d.Channel, At: now, From: d.Window.From, How: "forgotten"}) // cannot fail
 		ends = append(ends, entropy.Event{Type: entropy.EntropyRecovered, EntityID: e.EntityID, CorrelationID: e.CorrelationID, CausationID: e.ID,
-			Tags: map[string]string{"step": d.Step, "channel": d.Channel}, Attrs: attrs})
+			Tags: map[string]string{"step": d.Step, "channel": d.Channel, "outcome": WithdrawnOutcome}, Attrs: attrs})
 	}
 	return ends
 }
