@@ -70,9 +70,12 @@ func (x *extraction) merge(ctx context.Context, ids []int64) error {
 	}
 }
 
-// compare orders q's event i and the next event of the other queue.
+// compare orders q's event i and the next event of the other queue: by time within a source, and otherwise as they had arrived.
 func (q *stagedQueue) compare(i int, other *stagedQueue) int {
-	return cmp.Or(q.obs[i].Event.TS.Compare(other.obs[0].Event.TS), cmp.Compare(q.rows[i], other.rows[0]))
+	if a, b := &q.obs[i].Event, &other.obs[0].Event; a.Source.System == b.Source.System && !a.TS.Equal(b.TS) {
+		return a.TS.Compare(b.TS)
+	}
+	return cmp.Compare(q.rows[i], other.rows[0])
 }
 
 // fill reads chunks until q has an event or none are left, and stores their dead letters.

@@ -67,3 +67,17 @@ func TestScatteredCorrectionsStayInTimeOrder(t *testing.T) {
 	m.remove(fix, 2, 5)
 	m.holds(want[:400])
 }
+
+// A correction does not move its rows ahead of another source's, which would take that source's adoptions along.
+func TestCorrectionsKeepTheOrderOfSources(t *testing.T) {
+	m, other := newImporter(t), orders(500, 503, 0)
+	for i := range other {
+		other[i].Event.Source.System = "depot"
+		other[i].Body = []byte(asJSON(other[i].Event))
+	}
+	m.add(file("jan"), orders(0, 3, 0))
+	m.add(analysis.ImportSpec{File: "depot", Source: "depot"}, other)
+	m.add(file("feb"), orders(3, 6, 0))
+	m.add(analysis.ImportSpec{Overwrite: true}, slices.Concat(orders(0, 1, time.Minute), orders(1, 6, 0)))
+	m.holds(slices.Concat(orders(0, 1, time.Minute), orders(1, 3, 0), other, orders(3, 6, 0)))
+}
