@@ -10,7 +10,8 @@ import (
 )
 
 // DeviationGroup is a set of deviations that appear to share a cause. The embedded Deviation represents the group. It
-// is the most surprising member, unless another member explains that one, as a schedule change explains a missed run.
+// is the most surprising member, unless another entity's is still open, or another member explains that one,
+// as a schedule change explains a missed run.
 type DeviationGroup struct {
 	Deviation
 	Count    int       `json:"count"`
@@ -55,9 +56,10 @@ func GroupDeviations(all []Deviation) []DeviationGroup {
 }
 
 // follows reports whether d was detected within groupGap of the earlier deviation, or while that one was open. Another
-// entity's deviation must also have begun by then, or one supplier's lasting alarm would hide all later ones.
+// entity's deviation must also have begun by then, or one supplier's lasting alarm would hide all later ones. An adopted
+// deviation ends by the wall clock, so the events of a later export may only seem to overlap it.
 func follows(d, before *Deviation) bool {
-	lasted := before.Open || before.EndedAt != nil && d.At.Before(*before.EndedAt)
+	lasted := before.Open || before.EndedAt != nil && d.At.Before(*before.EndedAt) && (before.Ended != "adopted" || d.Ended == "adopted")
 	return d.At.Sub(before.At) <= groupGap || lasted && (d.EntityID == before.EntityID || d.Window.From.Sub(before.At) <= groupGap)
 }
 
@@ -95,8 +97,11 @@ func (d *Deviation) CaseID() string {
 
 // explains reports whether d is a better representative of a group than the other deviation. The more surprising one
 // wins, with two exceptions. A schedule change wins over the runs that were missed at the old time, and an alarm about
-// repeated failures wins over a single failed job.
+// repeated failures wins over a single failed job. Between entities, an open deviation wins over one that has ended.
 func explains(d, other *Deviation) bool {
+	if d.EntityID != other.EntityID && d.Open != other.Open {
+		return d.Open
+	}
 	covers := func(x, y *Deviation) bool {
 		return x.Channel == "schedule" && (y.Channel == "missing" || y.Channel == "late") && y.EntityID == x.EntityID && !y.At.After(x.At) ||
 			x.Channel == "outcome" && y.isFailedJob()

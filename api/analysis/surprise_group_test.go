@@ -74,3 +74,19 @@ func TestGroupRareStepsAndFailures(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestAnAdoptedDeviationHidesNoOpenOne(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	at := func(entity string, day int, bits float64, ended string) Deviation {
+		d := Deviation{EntityID: entity, CorrelationID: "win:", Open: ended == "", Ended: ended}
+		d.Step, d.Channel, d.At, d.Bits = "delivered", "run", start.AddDate(0, 0, day), bits
+		if d.Window.From = d.At; !d.Open {
+			d.EndedAt = new(start.AddDate(0, 0, 30))
+		}
+		return d
+	}
+	groups := GroupDeviations([]Deviation{at("supplier:a", 0, 30, "adopted"), at("supplier:b", 1, 10, ""), at("supplier:a", 25, 12, "")})
+	if len(groups) != 2 || groups[0].EntityID != "supplier:b" || groups[1].Bits != 12 {
+		t.Errorf("%+v", groups)
+	}
+}

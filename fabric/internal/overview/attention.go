@@ -145,9 +145,9 @@ func (s *survey) anomalies(ctx context.Context) error {
 		return err
 	}
 	groups := entropy.GroupDeviations(all)
-	closed := map[bool]int{false: 1}
+	last, old := map[bool]int{true: 1}, s.conf.Now().Add(-oldAnomaly)
 	slices.SortStableFunc(groups, func(a, b entropy.DeviationGroup) int {
-		return cmp.Or(closed[a.Open]-closed[b.Open], cmp.Compare(b.Bits, a.Bits))
+		return cmp.Or(last[!a.Open]-last[!b.Open], last[a.Last.Before(old)]-last[b.Last.Before(old)], cmp.Compare(b.Bits, a.Bits))
 	})
 	s.Anomalies = groups[:min(len(groups), maxOfKind)]
 	for i := range groups {
@@ -167,6 +167,9 @@ func (s *survey) anomalies(ctx context.Context) error {
 // describeAnomaly explains an open anomaly. In an imported history, one stays open for years if its series ended with it.
 func describeAnomaly(g *entropy.DeviationGroup, now time.Time) string {
 	text := cmp.Or(append(slices.Clone(g.Why), g.Channel)...)
+	if g.Entities > 1 {
+		text += "; other entities had similar anomalies; see entropy surprise --each"
+	}
 	if now.Sub(g.Last) > oldAnomaly {
 		text += "; it dates from " + g.Last.Format(time.DateOnly) +
 			"; to end it, run: entropy surprise adopt " + shell.Words(g.EntityID) + " " + shell.Words(g.Step)
