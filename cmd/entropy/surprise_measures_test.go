@@ -34,7 +34,7 @@ func TestMeasureGuesses(t *testing.T) {
 	}{
 		{"result", "OK", "FAILED", "", `case = none, entity = job, outcome = result.* 30 runs in a row.*2 similar entities.*--each names them`, true},
 		{"exit_code", "0", "1", "", `outcome = exit_code.*did not end as 0`, true},
-		{"duration_s", "10N", "50N", "", `duration = duration_s \(in seconds\).*slower.*still slow on .*adopted as normal \(automatic`, true},
+		{"duration_s", "10N", "50N", "", `duration = duration_s \(in seconds\).*slower.*still slow on .*adopted as normal \(by a user`, true},
 		{"finished_at,status", "END,success", "LATE,success", "", `time = started_at, step = none.*outcome = status, duration = from started_at to finished_at.*slower`, true},
 		{"finished_at,status", "END,success", "END,failed", "--time-column finished_at", `did not end well`, true},
 		{"depth", "1N", "90N", "", `value = depth.*above its usual range`, true},

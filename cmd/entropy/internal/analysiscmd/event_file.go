@@ -205,11 +205,12 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 		return e
 	}
 	o, kept, err := f.normalize(rec.Data, e.Equal)
-	if !f.raw && (err != nil || o.Event.TS.After(f.now)) && f.look.columns.isUnfinished(rec) {
+	c := &f.look.columns
+	if !f.raw && c.from != "" && c.to == c.time && (err != nil && c.isUnfinished(rec) || err == nil && isImpossibleEnd(o.Event.TS, f.now)) {
 		f.noteUnfinished(rec)
 		return nil
 	}
-	if err == nil && kept && f.look.columns.key != "" {
+	if err == nil && kept && c.key != "" {
 		err = f.identify(&o, rec.Data)
 	}
 	switch {

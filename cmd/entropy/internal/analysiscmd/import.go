@@ -254,7 +254,7 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 				f.name, cli.Stamp(&last))
 		}
 	}
-	if err = b.session.end(ctx, total, err); err == nil {
+	if err = b.session.end(ctx, total, err); err == nil { // in the older files, orders that have since ended are still open
 		slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) }).warnReopened(ctx, in)
 	}
 	return err

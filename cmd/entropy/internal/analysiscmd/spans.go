@@ -74,7 +74,7 @@ func (l *preview) span(c *columns, second *field, given columns) {
 	for row := range min(len(first.cells), len(second.cells)) {
 		x, errX := firstStyle.Parse(first.cells[row])
 		y, errY := secondStyle.Parse(second.cells[row])
-		if errX == nil && errY == nil {
+		if errX == nil && errY == nil && x.Unix() != 0 && y.Unix() != 0 {
 			before, after = before+boolToInt(y.Before(x)), after+boolToInt(y.After(x))
 			long += boolToInt(y.Sub(x).Abs() > longStep)
 		}
@@ -95,6 +95,11 @@ func (l *preview) span(c *columns, second *field, given columns) {
 	if dated == second.Name && given.time == "" && given.duration == "" && (l.orders || second.filled >= first.filled) {
 		first.Use, second.Use, c.time, c.duration = "duration", "time", second.Name, first.Name
 	}
+}
+
+// isImpossibleEnd reports whether the end of an order can only be a placeholder, such as 1970-01-01 or 2099-12-31.
+func isImpossibleEnd(end, now time.Time) bool {
+	return end.Unix() == 0 || end.After(now.AddDate(1, 0, 0))
 }
 
 // isUnfinished reports whether the events are dated by their end, and rec has a start but no end, as an open order does.
@@ -120,7 +125,8 @@ func (l *preview) isOrderStatus(c *columns, f *field) bool {
 func (l *preview) areOrderLines(orders columns) bool {
 	step, cases := l.used("step"), l.used("case")
 	sharedStart := slices.ContainsFunc(l.Fields, func(f field) bool { return f.Name == orders.from && f.varies(cases) == 0 })
-	return step == nil || step.varies(cases) == 0 || sharedStart && !isStepName(step.Name) && isDelivery(orders.to)
+	otherID := !caseNames().MatchString(cases.Name) && caseNames().MatchString(orders.from) // such as the employee of an order
+	return step == nil || step.varies(cases) == 0 || (sharedStart || otherID) && !isStepName(step.Name) && isDelivery(orders.to)
 }
 
 // isEmptyTime reports whether a field is named like a date, but no row has filled it in yet.
