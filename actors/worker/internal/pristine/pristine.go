@@ -97,12 +97,16 @@ func inspect(dir string, check func(fd int) bool) bool {
 	return check(fd)
 }
 
+// hasEntries reports whether an open directory has exactly n entries. It reads to the end, because a signal cuts a read short.
 func hasEntries(fd, n int) bool {
 	var b [1024]byte
-	size, err := unix.ReadDirent(fd, b[:])
-	if err != nil {
-		return false
+	for n >= 0 {
+		size, err := unix.ReadDirent(fd, b[:])
+		if err != nil || size == 0 {
+			return err == nil && n == 0
+		}
+		_, count, _ := unix.ParseDirent(b[:size], n+1, nil)
+		n -= count
 	}
-	_, count, _ := unix.ParseDirent(b[:size], n+1, nil)
-	return count == n
+	return false
 }

@@ -1,7 +1,12 @@
 package pristine
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -67,5 +72,33 @@ func TestFilledBefore(t *testing.T) {
 	}
 	if m := New(dir, 0, true); m.Holds(dir) {
 		t.Error("a directory with a file counts as empty")
+	}
+}
+
+// A signal makes Linux return only the first entries of a directory, which may be "." and "..".
+func TestSignalsHideNoEntries(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var signals sync.WaitGroup
+	var done atomic.Bool
+	defer signals.Wait()
+	defer done.Store(true)
+	process, thread := os.Getpid(), unix.Gettid()
+	signals.Go(func() {
+		for !done.Load() {
+			unix.Tgkill(process, thread, unix.SIGURG)
+			runtime.Gosched()
+		}
+	})
+	for range 20 { // the order of entries may depend on their names
+		dir := t.TempDir()
+		if err := errors.Join(os.Chmod(dir, 0o700), os.WriteFile(filepath.Join(dir, filepath.Base(dir)), nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		for range 200 {
+			if m := New(dir, 0, true); Empty(dir) || m.Holds(dir) {
+				t.Fatal("a directory with a file counts as empty")
+			}
+		}
 	}
 }
