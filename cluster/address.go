@@ -149,13 +149,3 @@ func usable(addrs []net.Addr) net.IP {
 	}
 	return six
 }
-
-// freePort returns an unused TCP port on host.
-func freePort(host string) (int, error) {
-	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
-	if err != nil {
-		return 0, err
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port, nil
-}

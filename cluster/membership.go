@@ -83,12 +83,7 @@ func (m *Membership) create() error {
 		return err
 	}
 	if host != "" {
-		// memberlist advertises the configured port, not the one that it binds, so choose the port here.
-		if conf.BindPort == 0 {
-			if conf.BindPort, err = freePort(conf.BindAddr); err != nil {
-				return err
-			}
-		}
+		// If BindPort is 0, memberlist binds a free port and advertises that one.
 		conf.AdvertiseAddr, conf.AdvertisePort = host, cmp.Or(port, conf.BindPort)
 	}
 	m.mu.Lock()

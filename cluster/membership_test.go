@@ -202,3 +202,27 @@ func TestAdvertise(t *testing.T) {
 		m.Close()
 	}
 }
+
+// Gossip finds a port that is free for both TCP and UDP while other programs hold some.
+func TestAutomaticPortIsFree(t *testing.T) {
+	t.Parallel()
+	for range 500 {
+		other, err := net.ListenPacket("udp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.Close()
+	}
+	for range 500 {
+		m, err := Open(Config{Node: Node{ID: "a", Role: "worker"}, ClusterID: "lab", Keys: [][]byte{key(1)}, Listen: "127.0.0.1:0", Advertise: "127.0.0.1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := net.Dial("tcp", m.Address())
+		if err != nil {
+			t.Fatalf("nothing listens at the advertised address: %v", err)
+		}
+		conn.Close()
+		m.Close()
+	}
+}
