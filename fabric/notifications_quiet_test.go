@@ -3,7 +3,6 @@ package fabric_test
 import (
 	"os"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -31,7 +30,6 @@ func TestAQuietJobIsReportedOnceAcrossARestart(t *testing.T) {
 	}
 	hang("first")
 	await.Until(t, "the delivery is recorded", func() bool { return l.actions()[0].State.Terminal() })
-	l.cfg.Listen = strings.TrimPrefix(l.c.URL(), "http://")
 	l.stop()
 	l.c, l.stop = runBusControl(t, l.cfg)
 	await.Until(t, "the job is quiet again", func() bool {

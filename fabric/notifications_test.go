@@ -50,7 +50,7 @@ func newNoticeLab(t *testing.T, noBus bool) *noticeLab {
 		t.Fatal(err)
 	}
 	url := builtin.Secret("file:" + file)
-	l.cfg = fabric.ControlConfig{DataDir: t.TempDir(), Bus: fabric.BusConfig{Off: noBus}, NoDiscovery: true}
+	l.cfg = fabric.ControlConfig{DataDir: t.TempDir(), Listen: testenv.FreeAddress(t), Bus: fabric.BusConfig{Off: noBus}, NoDiscovery: true}
 	l.cfg.Executors.Notify = &notify.Config{Private: true, Targets: map[string]notify.Target{
 		"ops": {Kind: notify.Webhook, URL: url, Alarms: true}, "lab": {Kind: notify.Webhook, URL: url, Tenants: []string{"lab"}, Alarms: true}}}
 	l.c, l.stop = runBusControl(t, l.cfg)

@@ -45,15 +45,8 @@ func startServer(t *testing.T, o *server.Options) *server.Server {
 func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 	t.Helper()
 	var routes []*url.URL
-	var held []net.Listener
-	for range n { // hold the ports until all are chosen, so that each server gets a different one
-		l, err := net.Listen("tcp", loopback)
-		must(t, err)
-		routes = append(routes, &url.URL{Scheme: "nats-route", Host: l.Addr().String()})
-		held = append(held, l)
-	}
-	for _, l := range held {
-		must(t, l.Close())
+	for range n {
+		routes = append(routes, &url.URL{Scheme: "nats-route", Host: testenv.FreeAddress(t)})
 	}
 	var all []string
 	for i, r := range routes {

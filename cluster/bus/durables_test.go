@@ -35,9 +35,8 @@ type failoverLab struct {
 func newFailoverLab(t *testing.T) *failoverLab {
 	users := new(directory)
 	users.set(Credential{Name: "screen", Role: RoleReader, PasswordHash: HashPassword("secret")})
-	l := &failoverLab{T: t, cfg: Config{Listen: loopback, Users: users, ConsumersFile: filepath.Join(t.TempDir(), "consumers")}}
+	l := &failoverLab{T: t, cfg: Config{Listen: testenv.FreeAddress(t), Users: users, ConsumersFile: filepath.Join(t.TempDir(), "consumers")}}
 	l.bus = start(t, l.cfg)
-	l.cfg.Listen = l.bus.Addr().String()
 	nc := mustDial(t, l.bus, "screen", "secret", nats.MaxReconnects(-1), nats.ReconnectWait(time.Millisecond), nats.ReconnectJitter(0, 0))
 	var err error
 	l.js, err = jetstream.New(nc)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // If the embedded server has much stored data to load, Start returns before the server is ready. The address is known
@@ -15,7 +16,7 @@ import (
 func TestLargeStoreStartsLate(t *testing.T) {
 	t.Parallel()
 	goOn := make(chan struct{})
-	cfg := Config{Name: "test", Dir: t.TempDir(), Listen: loopback, Later: goOn}
+	cfg := Config{Name: "test", Dir: t.TempDir(), Listen: testenv.FreeAddress(t), Later: goOn}
 	b := start(t, cfg)
 	must(t, b.Health(t.Context())) // a server with a small store is ready immediately
 	must(t, b.Publish(t.Context(), SubjectRequested, "before", []byte("{}")))

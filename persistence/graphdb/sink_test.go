@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // testGraph returns a graph with all optional properties and with hostile names. Every number has a fractional part,
@@ -219,11 +220,6 @@ func TestNobodyAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -239,9 +235,9 @@ func TestNobodyAnswers(t *testing.T) {
 			c.Close()
 		}
 	}()
-	for name, l := range map[string]net.Listener{"silent": silent, "closed": closed, "HTTP": other} {
+	for name, address := range map[string]string{"silent": silent.Addr().String(), "closed": testenv.FreeAddress(t), "HTTP": other.Addr().String()} {
 		began := time.Now()
-		_, err := Open(t.Context(), Config{URL: "bolt://" + l.Addr().String(), Timeout: time.Second})
+		_, err := Open(t.Context(), Config{URL: "bolt://" + address, Timeout: time.Second})
 		e, ok := errors.AsType[*entropy.Error](err)
 		if !ok || e.Code != entropy.CodeUnavailable || e.Hint == "" || time.Since(began) > await.Within(10*time.Second) {
 			t.Errorf("%s: after %v: %v", name, time.Since(began), err)

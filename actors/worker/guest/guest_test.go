@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestMain lets the test binary act as a guest (the server that runs commands on a node of a multi-node job), and as
@@ -37,12 +38,8 @@ type attempt struct {
 
 func newAttempt(t *testing.T) *attempt {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	l.Close()
+	var err error
+	port := testenv.FreePort(t)
 	places, keys := make([]entropy.MemberPlace, 2), make([][]byte, 2)
 	for i := range places {
 		places[i] = entropy.MemberPlace{Address: "127.0.0.1", Port: port}

@@ -1,7 +1,9 @@
 """A fabric of this machine's loopback interface, for tests."""
 
+import atexit
 import os
 import pathlib
+import random
 import shutil
 import signal
 import socket
@@ -20,10 +22,19 @@ PATIENCE = 60 * float(os.environ.get("ENTROPY_TEST_SLOWNESS") or 1)  # seconds t
 
 
 def free_port():
-    """Returns a port of loopback that nobody listens on."""
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    """Reserves a loopback port until the process exits, in the same way as FreePort in internal/testing/testenv."""
+    for port in random.SystemRandom().sample(range(20000, 26000), 100):
+        lock = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            lock.bind(("127.0.0.1", port + 6000))
+            with socket.socket() as s:
+                s.bind(("127.0.0.1", port))
+        except OSError:
+            lock.close()
+            continue
+        atexit.register(lock.close)
+        return port
+    raise RuntimeError("no port from 20000 to 25999 is free")
 
 
 class Fabric:

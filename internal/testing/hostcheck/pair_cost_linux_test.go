@@ -3,7 +3,6 @@ package hostcheck
 import (
 	"context"
 	"flag"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -47,10 +46,7 @@ func measurePlane(t *testing.T, paired bool) (rate, submit float64) {
 	client, err := entropy.NewClient(entropy.ClientConfig{Server: address, Token: l.Read("control/admin.token")})
 	must(t, err)
 	if paired {
-		free, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
-		must(t, free.Close())
-		l.Start("standby", "entropy standby --sync --data standby --lease-ttl 10m --no-gossip --no-discovery --listen "+free.Addr().String())
+		l.Start("standby", "entropy standby --sync --data standby --lease-ttl 10m --no-gossip --no-discovery --listen "+testenv.FreeAddress(t))
 		await.Until(t, "the pair", func() bool { return strings.Contains(l.Read("standby/pair.json"), `"standby"`) })
 	}
 	var took []float64
