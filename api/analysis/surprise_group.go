@@ -109,11 +109,24 @@ func explains(d, other *Deviation) bool {
 	return covers(d, other) || d.Bits > other.Bits && !covers(other, d)
 }
 
+// groupEntity identifies an entity within a group.
+type groupEntity struct {
+	root   int
+	entity string
+}
+
 func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 	groups, place := []DeviationGroup{}, map[int]int{}
 	entities, cases := map[int]map[string]bool{}, map[int]map[string]bool{}
+	open := map[groupEntity]bool{} // entities with an open deviation in the group
 	for i := range all {
-		d, root := &all[i], find(i)
+		if all[i].Open {
+			open[groupEntity{find(i), all[i].EntityID}] = true
+		}
+	}
+	for i := range all {
+		d, root := new(all[i]), find(i)
+		d.Open = open[groupEntity{root, d.EntityID}]
 		n, ok := place[root]
 		if !ok {
 			n = len(groups)
@@ -123,11 +136,9 @@ func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 		}
 		g := &groups[n]
 		if explains(d, &g.Deviation) {
-			open := g.Open
-			g.Deviation, g.Open = *d, open || d.Open
+			g.Deviation = *d
 		}
 		g.Count++
-		g.Open = g.Open || d.Open
 		if d.At.Before(g.First) {
 			g.First = d.At
 		}

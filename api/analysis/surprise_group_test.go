@@ -90,3 +90,14 @@ func TestAnAdoptedDeviationHidesNoOpenOne(t *testing.T) {
 		t.Errorf("%+v", groups)
 	}
 }
+
+func TestTheOrderOfMembersDoesNotChooseTheRepresentative(t *testing.T) {
+	all := []Deviation{{EntityID: "supplier:a"}, {EntityID: "supplier:b", Open: true}, {EntityID: "supplier:a", Open: true}, {EntityID: "supplier:c"}}
+	all[0].Bits, all[1].Bits, all[2].Bits, all[3].Bits = 30, 20, 10, 40
+	for range all {
+		if g := GroupDeviations(all); len(g) != 1 || g[0].Bits != 30 || !g[0].Open {
+			t.Errorf("%+v", g)
+		}
+		all = append(all[1:], all[0])
+	}
+}
