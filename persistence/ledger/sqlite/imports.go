@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -232,6 +233,15 @@ func absorbInterrupted(ctx context.Context, tx *sql.Tx, m *importRow) error {
 	return err
 }
 
+// savesSettings reports whether m is empty, but changes the mapping that a source without events passes on to its next import.
+func savesSettings(ctx context.Context, tx *sql.Tx, m *importRow) (bool, error) {
+	if m.Events+m.Invalid > 0 || m.Mapping == nil || len(m.Columns) == 0 || m.differed {
+		return false, nil
+	}
+	last, err := readImports(ctx, tx, importCounts, "spec ->> 'source' = ? AND "+importListed+" ORDER BY "+importEvents+" > 0 DESC, id DESC LIMIT 1", m.Source)
+	return len(last) == 0 || last[0].Events == 0 && (last[0].Invalid > 0 || !maps.Equal(last[0].Mapping, m.Mapping)), err
+}
+
 // standsFor returns the import that represents a complete import: an earlier one that it repeats, 0 if it has achieved
 // nothing, and otherwise the import itself.
 func standsFor(ctx context.Context, tx *sql.Tx, id int64) (int64, error) {
@@ -239,12 +249,8 @@ func standsFor(ctx context.Context, tx *sql.Tx, id int64) (int64, error) {
 	if err != nil || m.added && !m.Overwrite {
 		return id, err
 	}
-	if m.Events+m.Invalid == 0 && m.Mapping != nil && len(m.Columns) > 0 && !m.differed { // later imports inherit the first settings of a source
-		others, err := selectNumbers(ctx, tx, "SELECT id FROM import WHERE spec ->> 'source' = ? AND ("+
-			importEvents+" > 0 OR spec ->> 'mapping' = ? AND "+importListed+") LIMIT 1", m.Source, jsonText(m.Mapping))
-		if err != nil || len(others) == 0 {
-			return id, err
-		}
+	if saves, err := savesSettings(ctx, tx, m); err != nil || saves {
+		return id, err
 	}
 	var sole bool
 	if err := tx.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM dead_supply a WHERE import = ?1
