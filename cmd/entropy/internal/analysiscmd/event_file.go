@@ -45,6 +45,7 @@ type eventFile struct {
 	previous    records.Event
 	discarded   int
 	unfinished  unfinishedRows
+	backward    backwardRows
 	sorter      records.Sorter
 	first, last time.Time // the span of the sorted events
 	bytes       int64     // their size
@@ -206,7 +207,7 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 	}
 	o, kept, err := f.normalize(rec.Data, e.Equal)
 	c := &f.look.columns
-	if !f.raw && c.from != "" && c.to == c.time && (err != nil && c.isUnfinished(rec) || err == nil && isImpossibleEnd(o.Event.TS, f.now)) {
+	if !f.raw && (err != nil && c.isUnfinished(rec) || err == nil && c.isDatedByEnd() && isImpossibleEnd(o.Event.TS, f.now)) {
 		f.noteUnfinished(rec)
 		return nil
 	}
@@ -217,6 +218,7 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 	case err == nil && kept:
 		if place(e, &o.Event); !f.raw {
 			e.Data = o.Body
+			f.noteBackward(&o.Event, rec.Line)
 		}
 		f.previous = *e
 	case f.raw: // the control plane may still read it, so it stays behind its predecessor

@@ -249,13 +249,14 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 	for _, f := range files {
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
 		total.Unfinished += f.unfinished.count
+		f.warnBackward()
 		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
 			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
 				f.name, cli.Stamp(&last))
 		}
 	}
 	if err = b.session.end(ctx, total, err); err == nil { // in the older files, orders that have since ended are still open
-		slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) }).warnReopened(ctx, in)
+		newestFile(files).warnReopened(ctx, in)
 	}
 	return err
 }

@@ -42,32 +42,44 @@ func (f *eventFile) noteUnchecked() {
 // readOverlap reads the events that earlier exports of a table supplied for the period that the files cover.
 // It prints a warning if it cannot read them all.
 func readOverlap(ctx context.Context, in cli.Client, files []*eventFile) (o overlap) {
-	source := files[0].source()
 	if !files[0].mayRepeatRows() {
 		return o
 	}
-	last := slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) }).last
-	filter := entropy.LedgerFilter{Types: []string{source + "."}, From: files[0].first, To: last.Add(time.Second), Limit: entropy.MaxIngest}
 	o = overlap{map[string]rowKey{}, map[rowKey]int{}}
-	for range maxOverlap / entropy.MaxIngest {
+	if !files[0].readStored(ctx, in, files[0].first, newestFile(files).last.Add(time.Second), maxOverlap, func(e *records.Event) {
+		o.stored[e.ID], o.added[keyOf(e)] = keyOf(e), 0
+	}) {
+		files[0].noteUnchecked()
+	}
+	return o
+}
+
+// newestFile returns the file with the latest event.
+func newestFile(files []*eventFile) *eventFile {
+	return slices.MaxFunc(files, func(x, y *eventFile) int { return x.last.Compare(y.last) })
+}
+
+// readStored visits up to limit stored events of the file's source in a period, and reports whether those were all.
+func (f *eventFile) readStored(ctx context.Context, in cli.Client, from, to time.Time, limit int, visit func(*records.Event)) bool {
+	filter := entropy.LedgerFilter{Types: []string{f.source() + "."}, From: from, To: to, Limit: entropy.MaxIngest}
+	for range limit / entropy.MaxIngest {
 		page, err := in.Ledger(ctx, filter)
 		if err != nil {
-			break // a token may be allowed to import, but not to read
+			return false // a token may be allowed to import, but not to read
 		}
 		for i := range page.Entries {
 			var v entropy.Event
 			var e records.Event
 			if json.Unmarshal(page.Entries[i].Event, &v) == nil {
 				place(&e, &v)
-				o.stored[e.ID], o.added[keyOf(&e)] = keyOf(&e), 0
+				visit(&e)
 			}
 		}
 		if filter.After = page.Next; len(page.Entries) < filter.Limit {
-			return o
+			return true
 		}
 	}
-	files[0].noteUnchecked()
-	return o
+	return false
 }
 
 // note records an event of the export.

@@ -3,9 +3,9 @@ package analysiscmd
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
@@ -39,23 +39,20 @@ func (f *eventFile) noteUnfinished(rec records.Record) {
 
 // warnReopened prints a warning if an earlier export had an end time for a skipped row, as before a receipt was reversed.
 func (f *eventFile) warnReopened(ctx context.Context, in cli.Client) {
-	filter := entropy.LedgerFilter{Types: []string{f.source() + "."}, Limit: entropy.MaxIngest}
-	if since := f.unfinished.since; !since.IsZero() {
-		filter.From = since.AddDate(0, 0, -1) // its time zone is unknown
+	if len(f.unfinished.lines) == 0 {
+		return
+	}
+	from := f.unfinished.since
+	if !from.IsZero() {
+		from = from.AddDate(0, 0, -1) // its time zone is unknown
 	}
 	var lines []int
-	for more := len(f.unfinished.lines) > 0; more; {
-		page, err := in.Ledger(ctx, filter)
-		if err != nil {
-			break // a token may be allowed to import, but not to read
+	if !f.readStored(ctx, in, from, time.Time{}, math.MaxInt, func(e *records.Event) {
+		if line := f.unfinished.lines[e.ID]; line > 0 {
+			lines = append(lines, line)
 		}
-		for i := range page.Entries {
-			var e struct{ ID string }
-			if json.Unmarshal(page.Entries[i].Event, &e) == nil && f.unfinished.lines[e.ID] > 0 {
-				lines = append(lines, f.unfinished.lines[e.ID])
-			}
-		}
-		filter.After, more = page.Next, len(page.Entries) == filter.Limit
+	}) {
+		f.a.Notef("%s: cannot read the ledger to check the skipped rows; a row that had an end time in an earlier export still counts as ended", f.name)
 	}
 	if len(lines) > 0 {
 		f.a.Notef("%s: rows that have lost their end time: %d, such as line %d; they still count as ended, until you import a new time with --replace matching",

@@ -102,11 +102,14 @@ func isImpossibleEnd(end, now time.Time) bool {
 	return end.Unix() == 0 || end.After(now.AddDate(1, 0, 0))
 }
 
+// isDatedByEnd reports whether the rows have a start and an end, and the end is the event's time.
+func (c columns) isDatedByEnd() bool { return c.from != "" && c.to == c.time }
+
 // isUnfinished reports whether the events are dated by their end, and rec has a start but no end, as an open order does.
 // A later export supplies the complete row.
 func (c columns) isUnfinished(rec records.Record) bool {
 	var row map[string]json.RawMessage
-	if c.from == "" || c.to != c.time || json.Unmarshal(rec.Data, &row) != nil {
+	if !c.isDatedByEnd() || json.Unmarshal(rec.Data, &row) != nil {
 		return false
 	}
 	return row[c.to] != nil && when.IsPlaceholder(cellText(row[c.to])) && !when.IsPlaceholder(cellText(row[c.from]))
