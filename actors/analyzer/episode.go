@@ -99,6 +99,7 @@ func (a *Analyzer) finishStreaks(s *series, since, at time.Time, how string) {
 		end(s.members, Absent)
 	}
 	if r := s.runs; r != nil {
+		r.log.dropSince(since)
 		if r.streak = (slowRuns{}); !r.opened.Before(since) {
 			a.runEnded(s, at, how)
 		}

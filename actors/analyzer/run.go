@@ -26,6 +26,8 @@ type runs struct {
 	streak slowRuns
 	past   history       // tells regular long runs from incidents
 	worst  time.Duration // longest duration at the time of the last alarm
+	log    runLog        // nil if the series is busy
+	mixed  int           // number of usual runs between the long ones of the open episode
 
 	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which a user may adopt; otherwise nil
 }
@@ -46,8 +48,6 @@ const (
 	rareRuns = 12
 	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
-	// rankedRuns is how many long runs in a row are evidence by their number alone.
-	rankedRuns = 6
 	// fewRuns is the minimum number of earlier runs needed to test a run.
 	fewRuns = 8
 	// monthlyChance is the significance level for a monthly job's run: a third of its false alarm budget.
@@ -68,16 +68,6 @@ func (r *runs) add(o *Observation, e *baseline.Expectation, p float64, gap time.
 	}
 	s.counted, s.sum, s.at = s.counted+1, s.sum+evidence, o.At
 	return min(1, s.counted*stat.ChiSquareTail(2*s.sum, 2*s.counted))
-}
-
-// rankChance returns the probability that as many runs in a row as the streak has exceed the 95th percentile of n earlier ones.
-// It assumes no distribution, whereas a log-normal tail is far too long for durations that vary widely up to a limit.
-func (r *runs) rankChance(n float64) float64 {
-	p := 1.0
-	for k := 1.0; k <= r.streak.counted && r.streak.counted >= rankedRuns; k++ {
-		p *= max((0.05*n+k)/(n+k), r.long.burstiness())
-	}
-	return p
 }
 
 // learn adds a run, and the streak before it, to the baseline.
@@ -115,6 +105,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	r := s.runs
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
 	if s.deviating() && !r.isOpen() {
+		r.log.dropSince(s.from)
 		return // an alarm about these durations is already open, so neither report nor learn this run
 	}
 	if a.outlasted(&r.episode, o.At) {
@@ -134,6 +125,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
 	case r.isOpen():
 		a.followRuns(o, s, long)
+	case stated && a.testSlowdown(o, s):
 	case long && r.past.isRegularPeak(o.At, float64(o.Latency)):
 		r.past.learnPeak(o.At, float64(o.Latency))
 	case long:
@@ -175,9 +167,6 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		if together := r.add(o, &e, alone, gap); p > limit && (rare || r.conclusive(&e, stated)) {
 			p, limit = min(p, together), max(limit, a.chanceAfter(r.long.n(), perDay))
 		}
-		if p > limit && rare {
-			p = min(p, r.rankChance(e.N))
-		}
 	}
 	if stated {
 		a.recordTest(Run, p)
@@ -214,13 +203,14 @@ func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string)
 	d.Why = []string{fmt.Sprintf("slower: %s; usually %s, rarely over %s", what, s.words(e.P50), s.words(max(e.P99, s.resolution())))}
 	s.runs.worst = max(o.Latency, s.runs.streak.longest)
 	a.raise(&s.runs.episode, d)
+	s.runs.log.dropSince(s.runs.from)
 }
 
 // followRuns continues, escalates or ends an episode of long runs. They never join the baseline.
 func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 	r := s.runs
 	if long {
-		r.faulty, r.clean = r.faulty+1, 0
+		r.faulty, r.mixed, r.clean = r.faulty+1, r.mixed+r.clean, 0
 		r.past.setAside(o.At, float64(o.Latency))
 		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
 			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
@@ -231,15 +221,20 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		return
 	}
 	rare := r.took.PerDay(o.At) <= rareRuns
-	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) {
+	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || rare && r.mayContinue() {
 		return
 	}
 	a.runEnded(s, o.At, EndedNormal)
 	r.learn(o)
 }
 
+// mayContinue reports whether the latest usual runs could be chance, given how many of the episode's runs were usual.
+func (r *runs) mayContinue() bool {
+	return r.clean < maxStreak && math.Pow(float64(r.mixed)/float64(r.mixed+max(1, r.faulty)), float64(r.clean)) > 0.01
+}
+
 func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
 	r := s.runs
 	a.finish(&r.episode, s.name(), s.step, Run, at, how)
-	r.long.length, r.left = 0, 0
+	r.long.length, r.left, r.mixed = 0, 0, 0
 }

@@ -1,0 +1,126 @@
+package analyzer
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// weeklySupplier feeds an analyzer one delivery a week.
+type weeklySupplier struct {
+	*Analyzer
+	at    time.Time
+	lines int // rows per delivery
+}
+
+// Lead times in days.
+var (
+	usualLeadTimes = []int{4, 22, 9, 30, 15, 3, 27, 12, 18, 7}
+	mixedLeadTimes = []int{41, 12, 50, 25, 38, 8, 44}
+)
+
+func newWeeklySupplier() *weeklySupplier {
+	return &weeklySupplier{New(Config{}), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC), 1}
+}
+
+// deliver returns the alarms about long runs that the lead times raise.
+func (w *weeklySupplier) deliver(days ...int) []Deviation {
+	var all []Observation
+	for _, n := range days {
+		w.at = w.at.AddDate(0, 0, 7)
+		for range w.lines {
+			all = append(all, Observation{Entity: "supplier:a", Step: "delivered", At: w.at, Timed: true, Latency: time.Duration(n) * oneDay})
+		}
+	}
+	return slices.DeleteFunc(alarms(feed(w.Analyzer, all)), func(d Deviation) bool { return d.Channel != Run })
+}
+
+func TestSlowDeliveriesBetweenUsualOnes(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat(usualLeadTimes, 8)...)
+	const want = "slower: 4 of the 7 runs since 21 Jul 00:00 took 38 days or more; usually 1"
+	if found := w.deliver(mixedLeadTimes...); len(found) != 1 || !strings.HasPrefix(found[0].Why[0], want) {
+		t.Fatalf("got %+v, want %q", found, want)
+	}
+	if found := w.deliver(20, 9, 14, 22, 45); len(found) > 0 || w.open != 1 {
+		t.Errorf("while it stays slow: %d open, %+v", w.open, found)
+	}
+	if found := w.deliver(usualLeadTimes...); len(found) > 0 || w.open != 0 {
+		t.Errorf("after its recovery: %d open, %+v", w.open, found)
+	}
+	if found := w.deliver(mixedLeadTimes...); len(found) != 1 {
+		t.Errorf("the second slowdown: %+v", found)
+	}
+	w.Adopt("supplier:a", "delivered", w.at)
+	if found := w.deliver(slices.Repeat(mixedLeadTimes, 6)...); len(found) > 0 || w.open != 0 {
+		t.Errorf("after its adoption: %d open, %+v", w.open, found)
+	}
+}
+
+func TestOrderLinesAreOneDelivery(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat(usualLeadTimes, 8)...)
+	w.lines = 9
+	if found := w.deliver(38); len(found) > 0 {
+		t.Errorf("%+v", found)
+	}
+}
+
+func TestMutedRunsAreNoEvidence(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat(usualLeadTimes, 8)...)
+	end := w.at.AddDate(0, 0, 7*len(mixedLeadTimes))
+	w.Mute(func(_, _ string, at time.Time) bool { return at.Before(end) })
+	if found := w.deliver(mixedLeadTimes...); len(found) > 0 {
+		t.Errorf("%+v", found)
+	}
+}
+
+// TestDoubledLeadTimes gives the figures in docs/analysis/accuracy.md.
+func TestDoubledLeadTimes(t *testing.T) {
+	for name, c := range map[string]struct {
+		days  func(*rand.Rand) float64
+		found int
+	}{
+		"3 to 30 days":  {func(r *rand.Rand) float64 { return 3 + 27*r.Float64() }, 195},
+		"log-normal .3": {func(r *rand.Rand) float64 { return 15 * math.Exp(0.3*r.NormFloat64()) }, 195},
+		"log-normal .6": {func(r *rand.Rand) float64 { return 15 * math.Exp(0.6*r.NormFloat64()) }, 100},
+	} {
+		var falseAlarms, quarter, half int
+		for seed := range uint64(200) {
+			w, r := newWeeklySupplier(), rand.New(rand.NewPCG(seed, 2))
+			deliver := func(weeks int, factor float64) (n int) {
+				for range weeks {
+					n += len(w.deliver(int(math.Round(factor * c.days(r)))))
+				}
+				return n
+			}
+			falseAlarms += deliver(100, 1)
+			early := deliver(13, 2)
+			quarter, half = quarter+min(1, early), half+min(1, early+deliver(13, 2))
+		}
+		t.Logf("%s: %d false alarms; of 200 slowdowns, %d found in 13 weeks and %d in 26", name, falseAlarms, quarter, half)
+		if falseAlarms > 14 || half < c.found {
+			t.Errorf("%s: want at most 14 false alarms, and %d found", name, c.found)
+		}
+	}
+}
+
+func TestDriftCountsAsFewerRuns(t *testing.T) {
+	var rising, alternating, constant runLog
+	for i := range time.Duration(100) {
+		rising, alternating, constant = append(rising, loggedRun{took: i}), append(alternating, loggedRun{took: i % 2}), append(constant, loggedRun{})
+	}
+	if x, y, z := rising.independence(), alternating.independence(), constant.independence(); x > 0.02 || y != 1 || z != 1 {
+		t.Errorf("rising %v, alternating %v, constant %v", x, y, z)
+	}
+}
+
+func TestFisherExact(t *testing.T) {
+	if p := fisherExact(3, 4, 1, 4); math.Abs(p-17.0/70) > 1e-12 {
+		t.Errorf("got %v, want 17/70", p)
+	}
+}
