@@ -153,13 +153,18 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 }
 
 // remind sends a message about an open incident once in each of the target's reminder intervals, unless it is muted.
+// Every target gets one before the incident is forgotten, except about a lost worker, which is reported as missing each week.
 func (n *Notifier) remind(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
 	interval, age := n.targets[target].Remind.D(), now.Sub(x.Began())
+	cause, ending := "reminder", ""
+	if age > incident.MaxAge && x.Alarms[0].Value.kind != "lost" {
+		interval, cause, ending = incident.MaxAge, "last reminder", "; no message will report its end, so check entropy surprise --open"
+	}
 	if interval <= 0 || age < interval || !x.Announced || x.Quiet() {
 		return nil
 	}
 	m := *x.Alarms[0].Value
-	m.kind, m.cause, m.former = "reminder", fmt.Sprintf("reminder %d %s", age/interval, m.cause), ""
+	m.kind, m.cause, m.former = "reminder", fmt.Sprintf("%s %d %s", cause, age/interval, m.cause), ""
 	if n.sent(ctx, target, m.cause) {
 		return nil
 	}
@@ -167,7 +172,7 @@ func (n *Notifier) remind(ctx context.Context, target string, x *incident.Incide
 	if open == "" {
 		return nil
 	}
-	m.text, m.fields = fmt.Sprintf("Still open after %s: %s", detect.Words(age), open), maps.Clone(m.fields)
+	m.text, m.fields = fmt.Sprintf("Still open after %s: %s", detect.Words(age), open+ending), maps.Clone(m.fields)
 	delete(m.fields, "example")
 	return n.requestAlarm(ctx, target, &m, now)
 }

@@ -252,6 +252,16 @@ func TestRemindersOfASilentSource(t *testing.T) {
 	}
 }
 
+func TestALastReminderComesBeforeAnIncidentIsForgotten(t *testing.T) {
+	l := newTimeline(t, false)
+	l.happen(external("supplier:a", "run", "1"))
+	for range 70 {
+		l.pass(2 * time.Minute)
+		l.now = l.now.Add(24 * time.Hour)
+	}
+	l.want("Alarm", "Still open after 30 days: anomaly in supplier:a.*no message will report its end")
+}
+
 func TestRemindersLeaveOutAMutedStep(t *testing.T) {
 	l, billing := newTimeline(t, false), deviation("supplier:a", "billing", "outcome")
 	billing.Tags = nil
