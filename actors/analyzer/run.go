@@ -27,7 +27,7 @@ type runs struct {
 	past   history       // tells regular long runs from incidents
 	worst  time.Duration // longest duration at the time of the last alarm
 	log    runLog        // nil if the series is busy
-	mixed  int           // number of usual runs between the long ones of the open episode
+	slowed bool          // the open episode is a slowdown, which has set limit
 
 	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which a user may adopt; otherwise nil
 }
@@ -111,7 +111,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	if a.outlasted(&r.episode, o.At) {
 		a.adopt(s, o.At)
 	}
-	if r.left--; r.left < 0 {
+	if r.left--; r.left < 0 && !r.slowed {
 		n := r.took.Continued()
 		r.left, r.limit = int(n/50), 0
 		if n >= fewRuns {
@@ -121,11 +121,12 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
 	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
-	step := s.resolution()
+	step, repeated := s.resolution(), stated && r.logRun(o)
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
+	case repeated && (r.isOpen() || r.log.isSparse()): // another line of the same order
 	case r.isOpen():
 		a.followRuns(o, s, long)
-	case stated && a.testSlowdown(o, s):
+	case stated && !repeated && a.testSlowdown(o, s):
 	case long && r.past.isRegularPeak(o.At, float64(o.Latency)):
 		r.past.learnPeak(o.At, float64(o.Latency))
 	case long:
@@ -184,7 +185,7 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		r.past.setAside(from, float64(took))
 	}
 	r.past.setAside(o.At, float64(o.Latency))
-	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, what)
+	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, what+s.usualWords())
 	r.faulty, r.streak = n, slowRuns{}
 }
 
@@ -196,45 +197,48 @@ func (r *runs) conclusive(e *baseline.Expectation, stated bool) bool {
 	return r.streak.counted >= 3 && float64(r.streak.longest) >= factor*float64(r.limit) && (stated || r.streak.longest-e.P50 >= baseline.Least)
 }
 
+// usualWords returns the end of an explanation, which gives the usual durations.
+func (s *series) usualWords() string {
+	e := s.runs.took.Expectation()
+	return fmt.Sprintf("; usually %s, rarely over %s", s.words(e.P50), s.words(max(e.P99, s.resolution())))
+}
+
 // raiseRun completes an alarm about long runs, and raises it.
 func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string) {
-	e := s.runs.took.Expectation()
-	d.Entity, d.Step, d.Channel, d.Direction, d.At, d.N, d.Cases = s.name(), s.step, Run, "slower", o.At, e.N, examples(o.Case)
-	d.Why = []string{fmt.Sprintf("slower: %s; usually %s, rarely over %s", what, s.words(e.P50), s.words(max(e.P99, s.resolution())))}
+	n := s.runs.took.Continued()
+	d.Entity, d.Step, d.Channel, d.Direction, d.At, d.N, d.Cases = s.name(), s.step, Run, "slower", o.At, n, examples(o.Case)
+	d.Why = []string{"slower: " + what}
 	s.runs.worst = max(o.Latency, s.runs.streak.longest)
 	a.raise(&s.runs.episode, d)
-	s.runs.log.dropSince(s.runs.from)
 }
 
 // followRuns continues, escalates or ends an episode of long runs. They never join the baseline.
 func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 	r := s.runs
 	if long {
-		r.faulty, r.mixed, r.clean = r.faulty+1, r.mixed+r.clean, 0
+		r.faulty, r.clean = r.faulty+1, 0
 		r.past.setAside(o.At, float64(o.Latency))
 		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
 			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
 			if d.P <= d.Limit {
-				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency)))
+				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency))+s.usualWords())
 			}
 		}
 		return
 	}
 	rare := r.took.PerDay(o.At) <= rareRuns
-	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || rare && r.mayContinue() {
+	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || r.slowed && r.clean < slowdownRecovery {
 		return
 	}
 	a.runEnded(s, o.At, EndedNormal)
 	r.learn(o)
 }
 
-// mayContinue reports whether the latest usual runs could be chance, given how many of the episode's runs were usual.
-func (r *runs) mayContinue() bool {
-	return r.clean < maxStreak && math.Pow(float64(r.mixed)/float64(r.mixed+max(1, r.faulty)), float64(r.clean)) > 0.01
-}
-
 func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
 	r := s.runs
+	if r.isOpen() {
+		r.log.dropSince(r.from)
+	}
 	a.finish(&r.episode, s.name(), s.step, Run, at, how)
-	r.long.length, r.left, r.mixed = 0, 0, 0
+	r.long.length, r.left, r.slowed = 0, 0, false
 }

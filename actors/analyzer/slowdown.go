@@ -23,21 +23,24 @@ const (
 	earlierSpan = 35 * oneDay
 	// slowdownTrials corrects a p-value for the search over starts and thresholds. They overlap, so it is far below their number.
 	slowdownTrials = 10
+	// slowdownRecovery is the number of usual runs in a row that end a slowdown.
+	slowdownRecovery = 10
 )
 
-// runLog holds the latest runs that were not part of an alarm, oldest first.
+// runLog holds the latest runs of a series, oldest first. Those of an alarm or a mute are dropped when it ends.
 type runLog []loggedRun
 
 type loggedRun struct {
-	at   int64 // Unix time
-	took time.Duration
+	took      time.Duration
+	at        uint32 // Unix time
+	beforeGap bool   // the runs that followed it were dropped
 }
 
-func (r loggedRun) time() time.Time { return time.Unix(r.at, 0) }
+func (r loggedRun) time() time.Time { return time.Unix(int64(r.at), 0) }
 
 // add appends a run, and reports whether it is new. Equal runs, such as the lines of one order, count once.
 func (l *runLog) add(o *Observation) bool {
-	run := loggedRun{o.At.Unix(), o.Latency}
+	run := loggedRun{took: o.Latency, at: uint32(max(0, min(math.MaxUint32, o.At.Unix())))}
 	if slices.Contains(*l, run) {
 		return false
 	}
@@ -48,9 +51,17 @@ func (l *runLog) add(o *Observation) bool {
 	return true
 }
 
+// isSparse reports whether there was less than one run a day. Equal runs are then unlikely to be independent.
+func (l runLog) isSparse() bool {
+	return len(l) > 0 && l[len(l)-1].time().Sub(l[0].time()) > time.Duration(len(l))*oneDay
+}
+
 // dropSince removes the runs from the given time on.
 func (l *runLog) dropSince(from time.Time) {
-	*l = slices.DeleteFunc(*l, func(r loggedRun) bool { return r.at >= from.Unix() })
+	*l = slices.DeleteFunc(*l, func(r loggedRun) bool { return int64(r.at) >= from.Unix() })
+	if n := len(*l); n > 0 {
+		(*l)[n-1].beforeGap = true
+	}
 }
 
 // longestFirst returns the sorted durations.
@@ -89,10 +100,11 @@ func (l runLog) independence() float64 {
 
 // slowdown compares the runs on both sides of a possible change.
 type slowdown struct {
-	earlier, recent runLog
-	least           time.Duration // the shortest duration that counts as slow
-	slow            int           // number of slow recent runs
-	p               float64
+	earlier, recent  runLog
+	limit            time.Duration // longer runs are slow
+	least            time.Duration // the shortest of the slow recent runs
+	slow, slowBefore int           // numbers of slow runs, recent and earlier
+	p                float64
 }
 
 // compareRuns finds the threshold above which the recent runs are most overrepresented. The first and the last of them must
@@ -116,7 +128,8 @@ func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
 			continue
 		}
 		if p := fisherExact(i+1, len(recent), slowBefore, n); p < best.p {
-			best.least, best.slow, best.p = took, i+1, p
+			best.limit = max(1, old[slowBefore], (median+median/4).Truncate(resolution)-resolution)
+			best.least, best.slow, best.slowBefore, best.p = took, i+1, slowBefore, p
 		}
 	}
 	return best
@@ -135,11 +148,11 @@ func fisherExact(x, k, y, n int) (p float64) {
 	return p
 }
 
-// likeliestSlowdown tries each recent run that is longer than floor as the start of a slowdown.
-func (l runLog) likeliestSlowdown(floor, resolution time.Duration) slowdown {
-	best := slowdown{p: 1}
-	for start := max(baseline.Young, len(l)-recentRuns); start <= len(l)-leastSlowRuns; start++ {
-		if min(l[start].took, l[len(l)-1].took) <= floor {
+// likeliestSlowdown tries each recent run among the longest third as the start of a slowdown.
+func (l runLog) likeliestSlowdown(resolution time.Duration) slowdown {
+	best, floor := slowdown{p: 1}, l.longestFirst()[len(l)/3]
+	for start := len(l) - 1; start >= max(baseline.Young, len(l)-recentRuns) && !l[start].beforeGap; start-- {
+		if len(l)-start < leastSlowRuns || min(l[start].took, l[len(l)-1].took) <= floor {
 			continue
 		}
 		if x := compareRuns(l[:start], l[start:], resolution); x.p < best.p {
@@ -149,18 +162,22 @@ func (l runLog) likeliestSlowdown(floor, resolution time.Duration) slowdown {
 	return best
 }
 
-// testSlowdown logs a run of an infrequent series, and reports whether that raised an alarm.
-func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
-	r := s.runs
-	perDay := r.took.PerDay(o.At)
-	if perDay > rareRuns {
+// logRun logs a run with a stated duration if the series is infrequent, and reports whether it repeats a logged one.
+func (r *runs) logRun(o *Observation) (repeated bool) {
+	if r.took.PerDay(o.At) > rareRuns {
 		r.log = nil
 		return false
 	}
-	if !r.log.add(o) {
+	return !r.log.add(o)
+}
+
+// testSlowdown tests the logged runs, of which o is the last, and reports whether it raised an alarm.
+func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
+	r := s.runs
+	if len(r.log) <= baseline.Young {
 		return false
 	}
-	x, limit := r.log.likeliestSlowdown(r.took.Quantile(0.7), s.resolution()), a.chanceAt(perDay)
+	x, limit := r.log.likeliestSlowdown(s.resolution()), a.chanceAt(r.took.PerDay(o.At))
 	if slowdownTrials*x.p > limit {
 		return false
 	}
@@ -168,10 +185,10 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	if p > limit || a.duplicatesEpisode(o.Case, s, Run, &r.episode, o.At) {
 		return false
 	}
-	r.took, r.sinceAlarm, r.left = x.earlier.baseline(), new(x.recent.baseline()), 0 // unlearn the slow runs
+	r.took, r.sinceAlarm = x.earlier.baseline(), new(x.recent.baseline()) // unlearn the slow runs
 	from := x.recent[0].time().In(o.At.Location())
-	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit},
-		fmt.Sprintf("%d of the %d runs since %s took %s or more", x.slow, len(x.recent), a.stamp(from), detect.Words(x.least)))
-	r.faulty, r.mixed, r.streak = x.slow, len(x.recent)-x.slow, slowRuns{}
+	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, fmt.Sprintf("%d of the %d runs since %s took %s or more; usually %s, and %d in %d that long",
+		x.slow, len(x.recent), a.stamp(from), detect.Words(x.least), s.words(r.took.Quantile(0.5)), x.slowBefore, len(x.earlier)))
+	r.slowed, r.limit, r.faulty, r.streak = true, x.limit, x.slow, slowRuns{}
 	return true
 }

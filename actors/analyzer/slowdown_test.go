@@ -45,6 +45,9 @@ func TestSlowDeliveriesBetweenUsualOnes(t *testing.T) {
 	if found := w.deliver(mixedLeadTimes...); len(found) != 1 || !strings.HasPrefix(found[0].Why[0], want) {
 		t.Fatalf("got %+v, want %q", found, want)
 	}
+	if v, _ := w.View("supplier:a", "delivered"); !v.To.Equal(w.at) {
+		t.Errorf("the window that is shown ends on %v, before the alarm", v.To)
+	}
 	if found := w.deliver(20, 9, 14, 22, 45); len(found) > 0 || w.open != 1 {
 		t.Errorf("while it stays slow: %d open, %+v", w.open, found)
 	}
@@ -60,11 +63,35 @@ func TestSlowDeliveriesBetweenUsualOnes(t *testing.T) {
 	}
 }
 
+// A slowdown lasts until ten deliveries in a row are usual, by the threshold that raised its alarm.
+func TestTheEndOfASlowdown(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, during []int
+		lines          int
+	}{
+		"earlier outliers": {append([]int{75, 11}, usualLeadTimes...), slices.Repeat([]int{44, 48, 46}, 5), 1},
+		"unbroken start":   {usualLeadTimes, []int{40, 42, 41, 12, 20, 15, 33, 10, 45}, 1},
+		"order lines":      {usualLeadTimes, slices.Concat(mixedLeadTimes, []int{9, 20, 14}, mixedLeadTimes), 4},
+	} {
+		w := newWeeklySupplier()
+		w.deliver(slices.Repeat(c.before, 8)...)
+		s, _ := w.series.Peek(seriesOf("supplier:a", "delivered"))
+		first := w.deliver(c.during[:7]...)
+		w.lines = c.lines // any earlier, and they would fill a window, which raises its own alarm
+		if found := w.deliver(slices.Concat(c.during[7:], usualLeadTimes[:9])...); len(first) != 1 || len(found) > 0 || !s.slow() {
+			t.Errorf("%s: open %v, %+v", name, s.slow(), found)
+		}
+		if w.deliver(30); s.slow() {
+			t.Errorf("%s: still open", name)
+		}
+	}
+}
+
 func TestOrderLinesAreOneDelivery(t *testing.T) {
 	w := newWeeklySupplier()
+	w.lines = 4
 	w.deliver(slices.Repeat(usualLeadTimes, 8)...)
-	w.lines = 9
-	if found := w.deliver(38); len(found) > 0 {
+	if found := w.deliver(50); len(found) > 0 {
 		t.Errorf("%+v", found)
 	}
 }

@@ -88,7 +88,7 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 // viewTimes fills in the distributions of a series' durations and start times.
 func (a *Analyzer) viewTimes(v *View, s *series) {
 	w := s.shown
-	if w == nil || w.n == 0 {
+	if w == nil || w.n == 0 || s.slow() && s.now.n > 0 && w.to.Before(s.runs.opened) { // that window would contradict the alarm
 		w = &s.now
 	}
 	in := a.input(s, w, &s.base)
