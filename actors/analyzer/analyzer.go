@@ -165,9 +165,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	if o.Least > 0 {
 		o.Latency = max(o.Latency, o.Least)
 	}
-	if stated && !cut {
-		a.run(&o, own, true)
-	}
+	counts := !cut && (!stated || a.run(&o, own, true))
 	switch {
 	case o.Alone:
 	case o.Case != "":
@@ -182,7 +180,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 		a.recur(&o, own)
 	}
 	r.Start = stat.Surprisal(own.base.Start(baseline.HourOfWeek(o.At)))
-	if o.Timed && !cut {
+	if o.Timed && counts {
 		o.Latency = max(o.Latency, o.Least) // a.follow may have set Latency from the previous step
 		r.Timing = a.duration(&o, own, all)
 	}

@@ -54,6 +54,9 @@ func (a *Analyzer) absentEnded(w *wait, at time.Time, how string) {
 
 // windowEnded ends the series' open deviation that was found by testing a window (a batch) of its durations.
 func (a *Analyzer) windowEnded(s *series, at time.Time, how string) {
+	if s.runs != nil && s.deviating() {
+		s.runs.log.dropSince(s.from)
+	}
 	a.ended = append(a.ended, Ended{Entity: s.name(), Step: s.step, Channel: s.channel, From: s.from, At: at, How: how})
 	s.opened, s.channel, s.from = time.Time{}, "", time.Time{}
 	a.open--

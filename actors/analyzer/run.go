@@ -96,16 +96,25 @@ func (r *runs) noteSinceAlarm(o *Observation, open bool) {
 // slow reports whether the series has an open episode of long runs.
 func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
-// run compares the duration of a run with those of earlier runs. If stated is true, the event carried the duration.
-// Otherwise it is the time since the previous step of the case.
-func (a *Analyzer) run(o *Observation, s *series, stated bool) {
+// run handles the duration of a run. If stated is true, the event carried the duration. Otherwise it is the time since
+// the previous step of the case. It returns false if the duration must not count, because it is another line of one order.
+func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
 	if s.runs == nil {
 		s.runs = &runs{began: o.At}
 	}
+	repeated := stated && s.runs.logRun(o)
+	if repeated && s.runs.log.isSparse() {
+		return false
+	}
+	a.compareRun(o, s, stated, repeated)
+	return true
+}
+
+// compareRun compares the duration of a run with those of earlier runs.
+func (a *Analyzer) compareRun(o *Observation, s *series, stated, repeated bool) {
 	r := s.runs
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
 	if s.deviating() && !r.isOpen() {
-		r.log.dropSince(s.from)
 		return // an alarm about these durations is already open, so neither report nor learn this run
 	}
 	if a.outlasted(&r.episode, o.At) {
@@ -121,9 +130,9 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
 	// cannot count as long until the series is three times as old as the run's duration.
 	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
-	step, repeated := s.resolution(), stated && r.logRun(o)
+	step := s.resolution()
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
-	case repeated && (r.isOpen() || r.log.isSparse()): // another line of the same order
+	case repeated && r.isOpen():
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case stated && !repeated && a.testSlowdown(o, s):
@@ -227,7 +236,7 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		return
 	}
 	rare := r.took.PerDay(o.At) <= rareRuns
-	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || r.slowed && r.clean < slowdownRecovery {
+	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || r.clean < slowdownRecovery && r.isIntermittent() {
 		return
 	}
 	a.runEnded(s, o.At, EndedNormal)

@@ -23,7 +23,7 @@ const (
 	earlierSpan = 35 * oneDay
 	// slowdownTrials corrects a p-value for the search over starts and thresholds. They overlap, so it is far below their number.
 	slowdownTrials = 10
-	// slowdownRecovery is the number of usual runs in a row that end a slowdown.
+	// slowdownRecovery is the number of usual runs in a row that end an intermittent episode.
 	slowdownRecovery = 10
 )
 
@@ -191,4 +191,15 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 		x.slow, len(x.recent), a.stamp(from), detect.Words(x.least), s.words(r.took.Quantile(0.5)), x.slowBefore, len(x.earlier)))
 	r.slowed, r.limit, r.faulty, r.streak = true, x.limit, x.slow, slowRuns{}
 	return true
+}
+
+// isIntermittent reports whether usual runs must be expected during the open episode. That holds for a slowdown, and for lead
+// times (durations of days), whose quick orders overtake the slow ones, unless the alarm is about one isolated run.
+func (r *runs) isIntermittent() bool {
+	if r.slowed {
+		return true
+	}
+	latest := r.log[max(0, len(r.log)-r.clean-r.faulty-slowdownRecovery):]
+	relapse := slices.ContainsFunc(latest, func(x loggedRun) bool { return x.beforeGap })
+	return len(r.log) > 0 && (r.faulty > 1 || relapse) && r.took.Quantile(0.5) >= oneDay
 }

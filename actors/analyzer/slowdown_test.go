@@ -74,16 +74,31 @@ func TestTheEndOfASlowdown(t *testing.T) {
 		"order lines":      {usualLeadTimes, slices.Concat(mixedLeadTimes, []int{9, 20, 14}, mixedLeadTimes), 4},
 	} {
 		w := newWeeklySupplier()
+		w.lines = c.lines
 		w.deliver(slices.Repeat(c.before, 8)...)
 		s, _ := w.series.Peek(seriesOf("supplier:a", "delivered"))
 		first := w.deliver(c.during[:7]...)
-		w.lines = c.lines // any earlier, and they would fill a window, which raises its own alarm
 		if found := w.deliver(slices.Concat(c.during[7:], usualLeadTimes[:9])...); len(first) != 1 || len(found) > 0 || !s.slow() {
 			t.Errorf("%s: open %v, %+v", name, s.slow(), found)
 		}
 		if w.deliver(30); s.slow() {
 			t.Errorf("%s: still open", name)
 		}
+	}
+}
+
+// One very slow delivery is over with the next usual one. If another soon follows, its alarm stays open.
+func TestVerySlowDeliveriesThatReturn(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat([]int{9, 10, 11, 12}, 20)...)
+	if found := w.deliver(110, 10); len(found) != 1 || w.open != 0 {
+		t.Errorf("after the first: %d open, %+v", w.open, found)
+	}
+	if found := w.deliver(9, 105, 11, 10, 9, 12, 115, 10, 11, 9); len(found) != 1 || w.open != 1 {
+		t.Errorf("after two more: %d open, %+v", w.open, found)
+	}
+	if w.deliver(slices.Repeat([]int{10}, 7)...); w.open != 0 {
+		t.Error("still open after ten usual deliveries")
 	}
 }
 
