@@ -322,7 +322,7 @@ func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, new
 		if target := n.targets[name]; applyEnd(t, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
 			continue
 		}
-		if told := n.sent(ctx, name, a.cause); (told || news) && !a.repeat || t.Find(&a.rule, at) != nil {
+		if told := n.sent(ctx, name, a.cause); told && a.rule.Lasts || (told || news) && !a.repeat || t.Find(&a.rule, at) != nil {
 			x := t.Raise(a.rule, a, at)
 			x.Announced = x.Announced || told
 		}

@@ -69,3 +69,20 @@ func TestAWithdrawnAlarmEnds(t *testing.T) {
 		}
 	}
 }
+
+// A correction replaces an alarm that has ended, and its end, with copies. The end is sent once, also after a restart.
+func TestTheEndOfAReanalyzedAlarmIsSentOnce(t *testing.T) {
+	for _, sinceEnd := range []time.Duration{time.Minute, time.Hour} {
+		l := newTimeline(t, true)
+		slow := func() entropy.Event { return deviation("supplier:a", "delivered", "run") }
+		l.happen(slow())
+		l.pass(time.Hour)
+		l.happen(ended(slow(), "normal"))
+		l.pass(sinceEnd)
+		again := slow()
+		l.rows, again.Tags[imports.ReanalyzedTag] = nil, "1m"
+		l.happen(again, ended(slow(), "normal"))
+		l.pass(time.Hour)
+		l.want("Alarm: anomaly in supplier:a", "Resolved: .*back to normal")
+	}
+}
