@@ -106,12 +106,12 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
 	if repeated && s.runs.log.isSparse() {
 		return false
 	}
-	a.compareRun(o, s, stated, repeated)
+	a.testRun(o, s, stated, repeated)
 	return true
 }
 
-// compareRun compares the duration of a run with those of earlier runs.
-func (a *Analyzer) compareRun(o *Observation, s *series, stated, repeated bool) {
+// testRun compares the duration of a run with those of earlier runs.
+func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	r := s.runs
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
 	if s.deviating() && !r.isOpen() {
