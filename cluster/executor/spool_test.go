@@ -272,9 +272,17 @@ func TestSpoolFlushesTogether(t *testing.T) {
 	var flushes atomic.Int64
 	flushing, begun := make(chan struct{}), make(chan struct{})
 	s.sync = func(f *os.File) error {
-		if flushes.Add(1) == 1 {
+		switch flushes.Add(1) {
+		case 1:
 			close(flushing)
 			<-begun // block until the other callers are queued
+		case 2: // how many callers share a later flush depends on scheduling
+			b, err := os.ReadFile(s.path(spoolFile))
+			for i := range callers {
+				if err != nil || !bytes.Contains(b, fmt.Appendf(nil, `"%d-0"`, i)) {
+					t.Errorf("the second flush lacks caller %d, %v", i, err)
+				}
+			}
 		}
 		return system.SyncData(f)
 	}
@@ -306,9 +314,6 @@ func TestSpoolFlushesTogether(t *testing.T) {
 	}
 	close(begun)
 	done.Wait()
-	if n := flushes.Load(); n > callers*each {
-		t.Errorf("%d flushes for %d puts", n, 2*callers*each)
-	}
 	want := known(s)
 	if len(want) != callers*each/2 {
 		t.Errorf("%d records", len(want))
