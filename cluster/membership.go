@@ -82,8 +82,12 @@ func (m *Membership) create() error {
 	if err != nil {
 		return err
 	}
+	if conf.Transport == nil && conf.BindPort == 0 {
+		if err := bindFreePort(conf); err != nil {
+			return err
+		}
+	}
 	if host != "" {
-		// If BindPort is 0, memberlist binds a free port and advertises that one.
 		conf.AdvertiseAddr, conf.AdvertisePort = host, cmp.Or(port, conf.BindPort)
 	}
 	m.mu.Lock()
@@ -97,6 +101,18 @@ func (m *Membership) create() error {
 	defer m.mu.Unlock()
 	m.list, m.address = list, list.LocalNode().Address() // read it now: later reads would race with memberlist
 	return nil
+}
+
+// bindFreePort gives conf a transport on a free port. If memberlist chose the port, it would override AdvertisePort.
+func bindFreePort(conf *memberlist.Config) (err error) {
+	for range 10 { // a port that is free for TCP may be in use for UDP
+		var t *memberlist.NetTransport
+		if t, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{conf.BindAddr}, Logger: conf.Logger}); err == nil {
+			conf.Transport, conf.BindPort = t, t.GetAutoBindPort()
+			break
+		}
+	}
+	return err
 }
 
 // current returns the memberlist instance, or nil if there is none.

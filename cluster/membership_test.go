@@ -203,6 +203,19 @@ func TestAdvertise(t *testing.T) {
 	}
 }
 
+func TestAdvertisedPortOverridesAnAutomaticOne(t *testing.T) {
+	t.Parallel()
+	const forwarded = "127.0.0.1:17946"
+	m, err := Open(Config{Node: Node{ID: "a", Role: "worker"}, ClusterID: "lab", Keys: [][]byte{key(1)}, Listen: "127.0.0.1:0", Advertise: forwarded})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if m.Address() != forwarded {
+		t.Errorf("advertises %s, want %s", m.Address(), forwarded)
+	}
+}
+
 // Gossip finds a port that is free for both TCP and UDP while other programs hold some.
 func TestAutomaticPortIsFree(t *testing.T) {
 	t.Parallel()
