@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/internal/analysis/fisher"
 )
 
 // This file detects that too many of an infrequent series' longest runs are recent. Such runs may alternate with usual ones,
@@ -127,25 +128,12 @@ func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
 		if i+1 < leastSlowRuns || took > min(recent[0].took, recent[len(recent)-1].took) {
 			continue
 		}
-		if p := fisherExact(i+1, len(recent), slowBefore, n); p < best.p {
+		if p := fisher.Exact(i+1, len(recent), slowBefore, n); p < best.p {
 			best.limit = max(1, old[slowBefore], (median+median/4).Truncate(resolution)-resolution)
 			best.least, best.slow, best.slowBefore, best.p = took, i+1, slowBefore, p
 		}
 	}
 	return best
-}
-
-// fisherExact returns the one-sided p-value of x hits in k trials against y hits in n trials, by Fisher's exact test.
-func fisherExact(x, k, y, n int) (p float64) {
-	logFactorial := func(n int) float64 {
-		v, _ := math.Lgamma(float64(n + 1))
-		return v
-	}
-	logChoose := func(n, k int) float64 { return logFactorial(n) - logFactorial(k) - logFactorial(n-k) }
-	for all := logChoose(k+n, x+y); x <= k && y >= 0; x, y = x+1, y-1 {
-		p += math.Exp(logChoose(k, x) + logChoose(n, y) - all)
-	}
-	return p
 }
 
 // likeliestSlowdown tries each recent run among the longest third as the start of a slowdown.

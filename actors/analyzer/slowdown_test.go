@@ -160,9 +160,3 @@ func TestDriftCountsAsFewerRuns(t *testing.T) {
 		t.Errorf("rising %v, alternating %v, constant %v", x, y, z)
 	}
 }
-
-func TestFisherExact(t *testing.T) {
-	if p := fisherExact(3, 4, 1, 4); math.Abs(p-17.0/70) > 1e-12 {
-		t.Errorf("got %v, want 17/70", p)
-	}
-}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/analysis/fisher"
 )
 
 func stuckAfter(d time.Duration) *Monitor {
@@ -23,7 +24,7 @@ func TestStuckClaimsNoMoreThanItsRunsShow(t *testing.T) {
 		m := stuckAfter(time.Duration(minutes) * time.Minute)
 		a := m.running["j"].stuck
 		why := fmt.Sprintf("it has run for %dm0s on worker w; it usually takes 1m0s (28 runs)", minutes)
-		if a.p != 1.0/29 || a.p < fisher(leastFailures, leastFailures, 0, 3) || a.Why != why || m.Take().Events[0].Tags["job"] != "7 (nightly)" {
+		if a.p != 1.0/29 || a.p < fisher.Exact(leastFailures, leastFailures, 0, 3) || a.Why != why || m.Take().Events[0].Tags["job"] != "7 (nightly)" {
 			t.Errorf("%+v", a)
 		}
 	}

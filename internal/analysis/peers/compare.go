@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/analysis/brake"
+	"github.com/entropy-fabric/entropy/internal/analysis/fisher"
 )
 
 // peer holds attempts against which a worker's failures are compared. They are the same user's attempts on one other
@@ -142,7 +143,7 @@ func (r *record) streak(peers []peer, now time.Time) (f finding, significant boo
 		}
 	}
 	f.attempts = f.failed
-	f.p = fisher(f.failed, f.attempts, f.peersFailed, f.peers)
+	f.p = fisher.Exact(f.failed, f.attempts, f.peersFailed, f.peers)
 	f.limit = f.p
 	byChance := math.Pow(float64(f.peersFailed)/float64(max(f.peers, 1)), float64(f.failed)) > streakLimit
 	// Fewer failures are enough if no job has tested the worker for a long time.
@@ -182,7 +183,7 @@ func (r *record) share(peers func() []peer) (worst finding, found bool) {
 		for work := range failedWork {
 			x.peersFailed, x.peers = x.peersFailed+tallies[work][0], x.peers+tallies[work][1]
 		}
-		x.p = fisher(x.failed, x.attempts, x.peersFailed, x.peers)
+		x.p = fisher.Exact(x.failed, x.attempts, x.peersFailed, x.peers)
 		x.limit = max(1e-9, 0.02/math.Pow(1+max(0, r.seat.tenant.flaky-float64(c.blamed)), 3))
 		if c.blamed < leastBlamed {
 			x.limit = min(x.limit, untriedLimit)
@@ -242,20 +243,4 @@ func (m *Monitor) alone(r *record) bool {
 		}
 	}
 	return true
-}
-
-// fisher is Fisher's exact test, one-sided. One group has a failures in n attempts, and the other has b failures in m
-// attempts. The result is the probability that chance alone puts at least that many of the failures in the first group.
-func fisher(a, n, b, m int) (p float64) {
-	for k := a; k <= min(n, a+b); k++ {
-		p += math.Exp(logChoose(n, k) + logChoose(m, a+b-k) - logChoose(n+m, a+b))
-	}
-	return p
-}
-
-func logChoose(n, k int) float64 {
-	all, _ := math.Lgamma(float64(n + 1))
-	some, _ := math.Lgamma(float64(k + 1))
-	rest, _ := math.Lgamma(float64(n - k + 1))
-	return all - some - rest
 }

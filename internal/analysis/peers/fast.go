@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/analysis/fisher"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/joblabel"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
@@ -53,7 +54,7 @@ func (m *Monitor) foundHasty(s *seat, k Work, p *pace, others time.Duration, pee
 	if h.Runs, h.unsaved = h.Runs+p.streak, true; s.fast != nil {
 		return
 	}
-	chance := fisher(leastRuns, leastRuns, 0, peers)
+	chance := fisher.Exact(leastRuns, leastRuns, 0, peers)
 	s.fast = &alarm{Alarm: Alarm{Channel: entropy.ChannelFast, Tenant: k.Tenant, Worker: s.worker}, from: now, p: chance, limit: chance, n: p.streak,
 		examples: []string{"job/" + string(p.job)}}
 	s.fast.Why = fmt.Sprintf("jobs such as %s succeed on it within %s, while the same work has taken at least %s on other workers",

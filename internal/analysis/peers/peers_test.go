@@ -140,13 +140,6 @@ func TestQuarantinesEndWhenTheFleetShrinks(t *testing.T) {
 	}
 }
 
-func TestFisher(t *testing.T) {
-	// Fisher's "lady tasting tea" experiment: the probabilities of guessing all four cups, and at least three.
-	if all, most := fisher(4, 4, 0, 4), fisher(3, 4, 1, 4); math.Abs(all-1.0/70) > 1e-12 || math.Abs(most-17.0/70) > 1e-12 {
-		t.Errorf("%v, %v", all, most)
-	}
-}
-
 func TestAttemptsThatStartAndEndInOneChangeCount(t *testing.T) {
 	m, spec := New(), entropy.JobSpec{Name: "short"}
 	for i := range 30 {
