@@ -29,7 +29,7 @@ type runs struct {
 	log    runLog        // nil if the series is busy
 	slowed bool          // the open episode is a slowdown, which has set limit
 
-	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which a user may adopt; otherwise nil
+	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which may be adopted; otherwise nil
 }
 
 // slowRuns is a streak of unusually long runs. They join the baseline only after a normal run follows. Otherwise the
@@ -113,12 +113,12 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
 // testRun compares the duration of a run with those of earlier runs.
 func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	r := s.runs
+	if a.outlasted(&r.episode, o.At) {
+		a.adoptDurations(s, o.At)
+	}
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
 	if s.deviating() && !r.isOpen() {
 		return // an alarm about these durations is already open, so neither report nor learn this run
-	}
-	if a.outlasted(&r.episode, o.At) {
-		a.adopt(s, o.At)
 	}
 	if r.left--; r.left < 0 && !r.slowed {
 		n := r.took.Continued()

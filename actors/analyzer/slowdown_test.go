@@ -102,6 +102,18 @@ func TestVerySlowDeliveriesThatReturn(t *testing.T) {
 	}
 }
 
+// The deliveries of an adopted slowdown are the new baseline, so the supplier is still watched.
+func TestAVerySlowDeliveryAfterAnAutomaticAdoption(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat(usualLeadTimes, 8)...)
+	if found := w.deliver(slices.Repeat([]int{44, 48, 46}, 8)...); len(found) != 1 || w.open != 0 {
+		t.Fatalf("the slowdown: %d open, %+v", w.open, found)
+	}
+	if found := w.deliver(300); len(found) != 1 {
+		t.Errorf("after its adoption: %+v", found)
+	}
+}
+
 func TestOrderLinesAreOneDelivery(t *testing.T) {
 	w := newWeeklySupplier()
 	w.lines = 4

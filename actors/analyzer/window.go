@@ -174,7 +174,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	s.now, s.shown = window{}, &w
 	s.windows++
 	if s.deviating() && at.Sub(s.opened) >= a.config.Adopt {
-		a.adopt(s, at)
+		a.adoptDurations(s, at)
 	}
 	var r detect.Result
 	known := s.norm().N() >= baseline.Young && s.knows(&w, false)
