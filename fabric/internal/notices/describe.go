@@ -55,7 +55,7 @@ type alarm struct {
 	repeat  bool          // it was found again after an import changed, so it can only continue an incident
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
 
-	withdrawn *alarm // the alarm that ends, if a correction has removed its event from the ledger
+	ends *alarm // the alarm that this value ends, as far as the event of its end describes it
 }
 
 // budget returns the category whose hourly limit an alarm counts against, so that a flood of one kind cannot
@@ -222,16 +222,19 @@ func describeEnd(e *entropy.Event) *alarm {
 	if json.Unmarshal(e.Attrs, &r) != nil {
 		return nil
 	}
-	a := &alarm{outcome: cmp.Or(e.Tags["outcome"], outcomes[r.How], unwatched), rule: incident.Rule{ID: peerID(e)}}
+	a := &alarm{outcome: cmp.Or(e.Tags["outcome"], outcomes[r.How], unwatched)}
 	if e.Tags["manual"] != "" {
 		a.resumed = e.Tags["worker"]
 	}
-	if !entropy.IsPeerChannel(r.Channel) {
-		a.rule.ID = fmt.Sprint(anomalyTopic(e, r.Step, r.Channel), e.CorrelationID, r.From.UnixNano())
+	if d := (&entropy.DeviationAttrs{Step: r.Step, Channel: r.Channel, Window: entropy.TimeWindow{From: r.From}}); entropy.IsPeerChannel(r.Channel) {
+		a.ends = describePeer(e, d)
+	} else {
+		a.ends = describeAnomaly(e, d)
 	}
-	if a.outcome == imports.WithdrawnOutcome {
-		a.withdrawn = describeAnomaly(e, &entropy.DeviationAttrs{Step: r.Step, Channel: r.Channel, Window: entropy.TimeWindow{From: r.From}})
+	if !a.ends.rule.Lasts {
+		return nil
 	}
+	a.rule.ID = a.ends.rule.ID
 	return a
 }
 

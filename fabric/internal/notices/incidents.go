@@ -27,7 +27,7 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
 		switch target := n.targets[name]; {
-		case a == nil || applyEnd(t, a, now) || !target.Serves(a.tenant) || a.except == name:
+		case a == nil || n.applyEnd(ctx, name, a, now) || !target.Serves(a.tenant) || a.except == name:
 		case a.repeat && t.Find(&a.rule, now) == nil:
 		case a.rule.ID != "":
 			if a.rule.Lasts || !n.sent(ctx, name, a.cause) {
@@ -42,9 +42,16 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	return nil
 }
 
-// applyEnd updates the tracker if the given alarm signals that an earlier alarm has ended or that a worker was
+// applyEnd updates a target's incidents if the given alarm signals that an earlier alarm has ended or that a worker was
 // resumed. It reports whether that was the case.
-func applyEnd(t *incident.Tracker[*alarm], a *alarm, now time.Time) bool {
+func (n *Notifier) applyEnd(ctx context.Context, target string, a *alarm, now time.Time) bool {
+	t := n.incidents[target]
+	// An alarm that was sent is no longer tracked if it is old, or if a correction removed it from the ledger before a restart.
+	if a.ends != nil && !t.Has(a.rule.ID) && n.sent(ctx, target, a.ends.cause) {
+		alone := a.ends.rule
+		alone.Topics, alone.Covers = nil, nil
+		t.Raise(alone, a.ends, now).Announced = true
+	}
 	if a.outcome != "" {
 		t.Resolve(a.rule.ID, a.outcome, now)
 	}
@@ -138,7 +145,8 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 			if err := n.remind(ctx, name, x, now); err != nil {
 				return err
 			}
-			if !x.Quiet() || n.settleJob(ctx, name, x) || !x.Ended(now) || !n.sent(ctx, name, x.Alarms[0].Value.cause) {
+			over := x.Quiet() && !n.settleJob(ctx, name, x) && x.Ended(now) || x.Expired(now) && !x.Alarms[0].Open
+			if !over || !n.sent(ctx, name, x.Alarms[0].Value.cause) {
 				continue
 			}
 			if end := resolution(x); end != nil {
@@ -153,18 +161,13 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 }
 
 // remind sends a message about an open incident once in each of the target's reminder intervals, unless it is muted.
-// Every target gets one before the incident is forgotten, except about a lost worker, which is reported as missing each week.
 func (n *Notifier) remind(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
 	interval, age := n.targets[target].Remind.D(), now.Sub(x.Began())
-	cause, ending := "reminder", ""
-	if age > incident.MaxAge && x.Alarms[0].Value.kind != "lost" {
-		interval, cause, ending = incident.MaxAge, "last reminder", "; no message will report its end, so check entropy surprise --open"
-	}
 	if interval <= 0 || age < interval || !x.Announced || x.Quiet() {
 		return nil
 	}
 	m := *x.Alarms[0].Value
-	m.kind, m.cause, m.former = "reminder", fmt.Sprintf("%s %d %s", cause, age/interval, m.cause), ""
+	m.kind, m.cause, m.former = "reminder", fmt.Sprintf("reminder %d %s", age/interval, m.cause), ""
 	if n.sent(ctx, target, m.cause) {
 		return nil
 	}
@@ -172,7 +175,7 @@ func (n *Notifier) remind(ctx context.Context, target string, x *incident.Incide
 	if open == "" {
 		return nil
 	}
-	m.text, m.fields = fmt.Sprintf("Still open after %s: %s", detect.Words(age), open+ending), maps.Clone(m.fields)
+	m.text, m.fields = fmt.Sprintf("Still open after %s: %s", detect.Words(age), open), maps.Clone(m.fields)
 	delete(m.fields, "example")
 	return n.requestAlarm(ctx, target, &m, now)
 }
@@ -313,13 +316,10 @@ func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 // restoreAlarm replays a past alarm into each target's incidents. Unless the "news" argument is true, the alarm opens a
 // new incident only for the targets that were already notified of it.
 func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, news bool) {
-	if a.withdrawn != nil {
-		n.restoreAlarm(ctx, a.withdrawn, at, false)
-	}
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
-		if target := n.targets[name]; applyEnd(t, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
+		if target := n.targets[name]; n.applyEnd(ctx, name, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
 			continue
 		}
 		if told := n.sent(ctx, name, a.cause); told && a.rule.Lasts || (told || news) && !a.repeat || t.Find(&a.rule, at) != nil {

@@ -32,8 +32,21 @@ func newTimeline(t *testing.T, restarts bool) *timeline {
 
 func (l *timeline) Cursor(context.Context, string) (uint64, error) { return uint64(len(l.rows)), nil }
 
-func (l *timeline) Events(context.Context, entropy.LedgerFilter) (entropy.LedgerPage, error) {
-	return entropy.LedgerPage{Entries: l.rows}, nil
+func (l *timeline) Events(_ context.Context, q entropy.LedgerFilter) (page entropy.LedgerPage, _ error) {
+	for _, row := range l.rows {
+		if !row.ReceivedAt.Before(q.From) {
+			page.Entries = append(page.Entries, row)
+		}
+	}
+	return page, nil
+}
+
+// passDays is like pass, but polls only during a few minutes of each day.
+func (l *timeline) passDays(n int) {
+	for range n {
+		l.pass(2 * time.Minute)
+		l.now = l.now.Add(24*time.Hour - 2*time.Minute)
+	}
 }
 
 func (l *timeline) happen(events ...entropy.Event) {
@@ -252,14 +265,33 @@ func TestRemindersOfASilentSource(t *testing.T) {
 	}
 }
 
-func TestALastReminderComesBeforeAnIncidentIsForgotten(t *testing.T) {
-	l := newTimeline(t, false)
-	l.happen(external("supplier:a", "run", "1"))
-	for range 70 {
-		l.pass(2 * time.Minute)
-		l.now = l.now.Add(24 * time.Hour)
+func TestTheEndOfAnAlarmIsSentOnceAtAnyAge(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		for _, days := range []int{29, 30, 31, 200} {
+			for subject, e := range map[string]entropy.Event{
+				"anomaly in supplier:a": external("supplier:a", "run", "1"),
+				"source nas was silent": external("source:nas", "silent", "1"),
+				"worker w was slow":     deviation("worker:w", "attempt", entropy.ChannelSlow),
+			} {
+				l := newTimeline(t, restarts)
+				l.happen(e)
+				l.passDays(days)
+				l.want("Alarm")
+				l.happen(ended(e, "normal"), ended(external("supplier:unreported", "run", "2"), "normal"))
+				l.passDays(40)
+				l.want("Alarm", "Resolved: "+subject+".*back to normal")
+			}
+		}
 	}
-	l.want("Alarm", "Still open after 30 days: anomaly in supplier:a.*no message will report its end")
+}
+
+func TestAnExpiringIncidentReportsWhatHasEnded(t *testing.T) {
+	l, first := newTimeline(t, false), external("supplier:a", "outcome", "1")
+	l.happen(first, external("supplier:a", "run", "1"))
+	l.passDays(2)
+	l.happen(ended(first, "normal"))
+	l.passDays(40)
+	l.want("Alarm.*outcome", `Resolved: .*\(outcome\) \(still open: .*\(run\)\)`)
 }
 
 func TestRemindersLeaveOutAMutedStep(t *testing.T) {

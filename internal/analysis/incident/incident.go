@@ -73,6 +73,9 @@ func (x *Incident[T]) Quiet() bool { return x.open == 0 }
 // Ended reports whether the incident has been quiet for long enough.
 func (x *Incident[T]) Ended(now time.Time) bool { return x.Quiet() && now.Sub(x.changed) >= x.hold }
 
+// Expired reports whether the incident is older than [MaxAge].
+func (x *Incident[T]) Expired(now time.Time) bool { return now.Sub(x.began) > MaxAge }
+
 // Settle lets the incident end as soon as it is quiet, because no relapse is expected.
 func (x *Incident[T]) Settle() { x.hold = 0 }
 
@@ -127,6 +130,9 @@ func NewTracker[T any]() *Tracker[T] {
 
 // Incidents returns the incidents that have not been forgotten, oldest first.
 func (t *Tracker[T]) Incidents() []*Incident[T] { return t.all }
+
+// Has reports whether the alarm with the given ID is in an incident that has not been forgotten.
+func (t *Tracker[T]) Has(id string) bool { return t.byAlarm[id] != nil }
 
 // Find returns the incident that an alarm belongs to, or nil if it would begin a new incident.
 func (t *Tracker[T]) Find(r *Rule, now time.Time) *Incident[T] {
@@ -185,9 +191,9 @@ func (t *Tracker[T]) Resolve(id, outcome string, now time.Time) {
 	}
 }
 
-// ForgetEnded drops the announced incidents that have ended, or are older than [MaxAge].
+// ForgetEnded drops the announced incidents that have ended or expired.
 func (t *Tracker[T]) ForgetEnded(now time.Time) {
-	t.forget(func(x *Incident[T]) bool { return x.Announced && (x.Ended(now) || now.Sub(x.began) > MaxAge) })
+	t.forget(func(x *Incident[T]) bool { return x.Announced && (x.Ended(now) || x.Expired(now)) })
 }
 
 func (t *Tracker[T]) forget(drop func(*Incident[T]) bool) {
