@@ -268,7 +268,7 @@ type EntropySeries struct {
 	Valued    bool           `json:"valued"` // Over holds values rather than durations
 	Recent    []float64      `json:"recent"` // for each past window, its entropy minus the expected entropy, in bits
 	Next      *ExpectedGap   `json:"next"`   // wait until the next step of the case; nil if unknown
-	Again     *ExpectedGap   `json:"again"`  // wait until this step recurs, for events without cases
+	Again     *ExpectedGap   `json:"again"`  // wait until this step recurs, for events without cases; usually inactive hours do not count
 	Outcomes  []OutcomeShare `json:"outcomes"`
 	Found     []Deviation    `json:"deviations"` // deviations of the series, newest first
 }

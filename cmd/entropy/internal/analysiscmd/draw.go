@@ -150,6 +150,9 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 	}
 	drawGap(b, "next step", s.Next)
 	drawGap(b, "next occurrence", s.Again)
+	if s.Again != nil {
+		b.WriteString("  (not counting the hours and weekdays in which this step is usually inactive)\n")
+	}
 	drawTimePlot(b, s, width)
 	drawWeek(b, s.Hours)
 	if len(s.Examples) > 0 {
