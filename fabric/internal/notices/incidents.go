@@ -145,17 +145,24 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 			if err := n.remind(ctx, name, x, now); err != nil {
 				return err
 			}
-			over := x.Quiet() && !n.settleJob(ctx, name, x) && x.Ended(now) || x.Expired(now) && !x.Alarms[0].Open
-			if !over || !n.sent(ctx, name, x.Alarms[0].Value.cause) {
-				continue
-			}
-			if end := resolution(x); end != nil {
-				if err := n.requestAlarm(ctx, name, end, now); err != nil {
-					return err
-				}
+			if err := n.sendEnd(ctx, name, x, now); err != nil {
+				return err
 			}
 		}
 		t.ForgetEnded(now)
+	}
+	return nil
+}
+
+// sendEnd sends the message about an incident that has ended, or that expires after its first alarm has ended.
+func (n *Notifier) sendEnd(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
+	first := x.Alarms[0]
+	over := x.Quiet() && !n.settleJob(ctx, target, x) && x.Ended(now) || x.Expired(now) && !first.Open
+	if !over || !n.sent(ctx, target, first.Value.cause) {
+		return nil
+	}
+	if end := resolution(x); end != nil {
+		return n.requestAlarm(ctx, target, end, now)
 	}
 	return nil
 }
