@@ -159,6 +159,9 @@ func (r *runs) logRun(o *Observation) (repeated bool) {
 	return !r.log.add(o)
 }
 
+// isInfrequent reports whether the series is tested for slowdowns.
+func (s *series) isInfrequent() bool { return s.runs != nil && s.runs.log != nil }
+
 // testSlowdown tests the logged runs, of which o is the last, and reports whether it raised an alarm.
 func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	r := s.runs

@@ -172,3 +172,45 @@ func TestDriftCountsAsFewerRuns(t *testing.T) {
 		t.Errorf("rising %v, alternating %v, constant %v", x, y, z)
 	}
 }
+
+// A daily supplier has enough deliveries for the tests of windows too. They must not report a slowdown again, or adopt it
+// after it is over.
+func TestADailySupplierThatSlowsDownTwice(t *testing.T) {
+	for factor, want := range map[float64]int{1.4: 25, 2: 100} {
+		var first, repeated, adopted, second int
+		for seed := range uint64(100) {
+			a, r, at := New(Config{}), rand.New(rand.NewPCG(seed, 3)), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
+			deliver := func(days int, factor float64) int {
+				all := make([]Observation, days)
+				for i := range all {
+					at = at.Add(oneDay)
+					took := time.Duration(math.Round(10*factor*math.Exp(0.2*r.NormFloat64()))) * oneDay
+					all[i] = Observation{Entity: "supplier:a", Step: "delivered", At: at, Timed: true, Latency: took}
+				}
+				return len(alarms(feed(a, all)))
+			}
+			deliver(300+int(seed), 1)
+			found := deliver(15, factor) + deliver(70, 1)
+			first, repeated = first+min(1, found), repeated+max(0, found-1)
+			if slices.ContainsFunc(a.Ended(), func(e Ended) bool { return e.How == EndedAdopted }) {
+				adopted++
+			}
+			second += min(1, deliver(15, factor))
+		}
+		if min(first, second) < want || repeated > 0 || adopted > 0 {
+			t.Errorf("%v times as slow: %d found, %d repeated, %d adopted; %d found the second time", factor, first, repeated, adopted, second)
+		}
+	}
+}
+
+// Only the tests of windows notice faster runs. Their alarm is adopted only if the change has lasted.
+func TestTheEndOfAWindowAlarmInAnInfrequentSeries(t *testing.T) {
+	fast := []int{1, 2, 1, 3, 2, 1, 2, 3, 1, 2}
+	for want, afterwards := range map[string][]int{EndedNormal: usualLeadTimes, EndedAdopted: fast} {
+		w := newWeeklySupplier()
+		w.deliver(slices.Concat(slices.Repeat(usualLeadTimes, 30), fast, fast, slices.Repeat(afterwards, 3))...)
+		if ends := w.Ended(); len(ends) != 1 || ends[0].How != want {
+			t.Errorf("got %+v, want %s", ends, want)
+		}
+	}
+}

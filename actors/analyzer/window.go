@@ -173,15 +173,22 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	w := s.now
 	s.now, s.shown = window{}, &w
 	s.windows++
-	if s.deviating() && at.Sub(s.opened) >= a.config.Adopt {
-		a.adoptDurations(s, at)
-	}
 	var r detect.Result
 	known := s.norm().N() >= baseline.Young && s.knows(&w, false)
 	if known {
 		in := a.input(s, &w, s.norm())
 		r = detect.Compare(in)
 		r.P = max(r.P, provable(&in))
+	}
+	if s.deviating() && at.Sub(s.opened) >= a.config.Adopt {
+		if known && s.isInfrequent() && r.P > normalWindow { // three normal windows would take too long
+			a.windowEnded(s, at, EndedNormal)
+			s.lastP = 0
+			return
+		}
+		a.adoptDurations(s, at)
+		s.learnWindow(&w)
+		return
 	}
 	if !known || !s.ready() {
 		s.learnWindow(&w)
@@ -192,6 +199,10 @@ func (a *Analyzer) close(s *series, at time.Time) {
 			s.tested = true
 			a.tested++
 		}
+		return
+	}
+	if s.isInfrequent() && !s.deviating() && (w.tainted || s.slow()) { // its slow runs were reported, perhaps weeks ago
+		s.lastP, s.pending = 0, nil
 		return
 	}
 	p := r.P
@@ -251,7 +262,7 @@ func provable(in *detect.Input) float64 {
 
 // continued ends an open deviation after three normal windows in a row.
 func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
-	if s.clean++; r.P <= 0.01 {
+	if s.clean++; r.P <= normalWindow {
 		s.clean = 0
 	}
 	if s.clean < cleanWindows {
@@ -276,6 +287,9 @@ func (a *Analyzer) widen(s *series) {
 const widening = 8
 
 const cleanWindows = 3
+
+// normalWindow is the p-value above which a window counts toward a recovery.
+const normalWindow = 0.01
 
 // adopt accepts a deviation as the new normal by resetting the series' baseline.
 func (a *Analyzer) adopt(s *series, at time.Time) {
