@@ -56,6 +56,13 @@ type alarm struct {
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
 
 	ends *alarm // the alarm that this value ends, as far as the event of its end describes it
+
+	began, raised time.Time // of an anomaly, by the times of its events
+}
+
+// isSeriesAnomaly reports whether the alarm is about a lasting anomaly of a whole series, rather than of one case.
+func (a *alarm) isSeriesAnomaly() bool {
+	return a.kind == "anomaly" && a.rule.Lasts && a.rule.Lapse == 0
 }
 
 // budget returns the category whose hourly limit an alarm counts against, so that a flood of one kind cannot
@@ -80,16 +87,21 @@ func (a *alarm) budget() string {
 var described = []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerRestricted, entropy.WorkerResumed, entropy.FailoverCompleted}
 
 // describeRow returns the alarm for a ledger row that is processed at the given time. It returns nil if the row's
-// event needs no notification or is too old.
+// event cannot affect any notification.
 func describeRow(row *entropy.LedgerEntry, at time.Time) *alarm {
 	var e entropy.Event
 	if json.Unmarshal(row.Event, &e) != nil || e.Source.System != "entropy" {
 		return nil
 	}
-	if at.Sub(imports.Known(&e, e.TS)) > maxAlarmAge && e.Type != entropy.EntropyRecovered && !imports.Repeats(&e, maxAlarmAge) {
+	a := describe(&e)
+	if at.Sub(imports.Known(&e, e.TS)) <= maxAlarmAge || e.Type == entropy.EntropyRecovered || imports.Repeats(&e, maxAlarmAge) {
+		return a
+	}
+	if a == nil || !a.isSeriesAnomaly() {
 		return nil
 	}
-	return describe(&e)
+	a.repeat, a.rule.Topics = true, nil // too old to be sent, but it may continue a withdrawn alarm
+	return a
 }
 
 // describe returns the alarm for an event, or nil if the event needs no notification.
@@ -176,7 +188,7 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 		fields: map[string]any{"entity": e.EntityID, "step": d.Step, "channel": d.Channel},
 		rule: incident.Rule{ID: hourly, Topics: []string{topic, e.EntityID}, Covers: map[string]time.Duration{e.EntityID: sameSubject},
 			Symptom: true, Hold: relapse}}
-	a.repeat = imports.Repeats(e, maxAlarmAge)
+	a.repeat, a.began, a.raised = imports.Repeats(e, maxAlarmAge), d.Window.From, e.TS
 	r := &a.rule
 	if r.Lasts = incident.Lasts(d.Channel, !d.Sensitive); r.Lasts {
 		r.ID, r.Covers[topic] = fmt.Sprint(topic, e.CorrelationID, d.Window.From.UnixNano()), sameFault

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -26,6 +27,7 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
+		continueWithdrawn(t, a, now)
 		switch target := n.targets[name]; {
 		case a == nil || n.applyEnd(ctx, name, a, now) || !target.Serves(a.tenant) || a.except == name:
 		case a.repeat && t.Find(&a.rule, now) == nil:
@@ -42,6 +44,17 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	return nil
 }
 
+// continueWithdrawn lets a series' alarm continue the one that a correction has just withdrawn. A correction may move the
+// start of an anomaly, which is part of its ID.
+func continueWithdrawn(t *incident.Tracker[*alarm], a *alarm, now time.Time) {
+	if a == nil || !a.isSeriesAnomaly() || t.Has(a.rule.ID) {
+		return
+	}
+	t.Reopen(a.rule.ID, now, func(old *incident.Alarm[*alarm]) bool {
+		return old.Outcome == imports.WithdrawnOutcome && old.Value.subject == a.subject && !a.raised.Before(old.Value.began)
+	})
+}
+
 // applyEnd updates a target's incidents if the given alarm signals that an earlier alarm has ended or that a worker was
 // resumed. It reports whether that was the case.
 func (n *Notifier) applyEnd(ctx context.Context, target string, a *alarm, now time.Time) bool {
@@ -49,7 +62,7 @@ func (n *Notifier) applyEnd(ctx context.Context, target string, a *alarm, now ti
 	// An alarm that was sent is no longer tracked if it is old, or if a correction removed it from the ledger before a restart.
 	if a.ends != nil && !t.Has(a.rule.ID) && n.sent(ctx, target, a.ends.cause) {
 		alone := a.ends.rule
-		alone.Topics, alone.Covers = nil, nil
+		alone.Topics = nil
 		t.Raise(alone, a.ends, now).Announced = true
 	}
 	if a.outcome != "" {
@@ -305,12 +318,15 @@ func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	q := entropy.LedgerFilter{Types: described, From: now.Add(-incident.MaxAge), Limit: entropy.MaxIngest}
+	q := entropy.LedgerFilter{Types: described, Limit: entropy.MaxIngest} // no From: a recent import can raise alarms with old dates
 	for {
 		page, err := n.conf.Ledger.Events(ctx, q)
 		for i := range page.Entries {
 			row := &page.Entries[i]
-			if a := describeRow(row, row.ReceivedAt); a != nil && row.Row <= handled {
+			if row.Row > handled || now.Sub(row.ReceivedAt) > incident.MaxAge {
+				continue
+			}
+			if a := describeRow(row, row.ReceivedAt); a != nil {
 				n.restoreAlarm(ctx, a, row.ReceivedAt, a.rule.Wait > 0 && now.Sub(row.ReceivedAt) < time.Hour)
 			}
 		}
@@ -326,6 +342,7 @@ func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, new
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
+		continueWithdrawn(t, a, at)
 		if target := n.targets[name]; n.applyEnd(ctx, name, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
 			continue
 		}

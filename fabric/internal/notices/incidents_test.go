@@ -22,7 +22,8 @@ type timeline struct {
 	n        *Notifier
 	now      time.Time
 	rows     []entropy.LedgerEntry
-	restarts bool // restart the notifier before each step
+	restarts bool          // restart the notifier before each step
+	age      time.Duration // how old events are when they arrive
 }
 
 func newTimeline(t *testing.T, restarts bool) *timeline {
@@ -34,7 +35,7 @@ func (l *timeline) Cursor(context.Context, string) (uint64, error) { return uint
 
 func (l *timeline) Events(_ context.Context, q entropy.LedgerFilter) (page entropy.LedgerPage, _ error) {
 	for _, row := range l.rows {
-		if !row.ReceivedAt.Before(q.From) {
+		if e := new(struct{ TS time.Time }); q.From.IsZero() || json.Unmarshal(row.Event, e) == nil && !e.TS.Before(q.From) {
 			page.Entries = append(page.Entries, row)
 		}
 	}
@@ -51,7 +52,7 @@ func (l *timeline) passDays(n int) {
 
 func (l *timeline) happen(events ...entropy.Event) {
 	for _, e := range events {
-		e.TS, e.Source.System = l.now, "entropy"
+		e.TS, e.Source.System = l.now.Add(-l.age), "entropy"
 		text, _ := json.Marshal(&e)
 		row := entropy.LedgerEntry{Row: uint64(len(l.rows) + 1), ReceivedAt: l.now, Event: text}
 		l.rows = append(l.rows, row)

@@ -2,6 +2,7 @@ package notices
 
 import (
 	"encoding/json"
+	"fmt"
 	"testing"
 	"time"
 
@@ -42,7 +43,7 @@ func TestAnAlarmInAnExportIsSent(t *testing.T) {
 		body, _ := json.Marshal(entropy.Event{Type: entropy.EntropyDeviation, TS: now.Add(-30 * time.Hour), EntityID: "supplier:acme",
 			Source: entropy.Source{System: "entropy"}, Tags: map[string]string{imports.ArrivedTag: arrived},
 			Attrs: []byte(`{"step":"delivered","channel":"run","bounded":true}`)})
-		if sent := describeRow(&entropy.LedgerEntry{Event: body}, now) != nil; sent != want {
+		if sent := !describeRow(&entropy.LedgerEntry{Event: body}, now).repeat; sent != want {
 			t.Errorf("export arrived at %q: sent is %v", arrived, sent)
 		}
 	}
@@ -84,5 +85,39 @@ func TestTheEndOfAReanalyzedAlarmIsSentOnce(t *testing.T) {
 		l.happen(again, ended(slow(), "normal"))
 		l.pass(time.Hour)
 		l.want("Alarm: anomaly in supplier:a", "Resolved: .*back to normal")
+	}
+}
+
+// A correction moves the start of an open anomaly, or removes the anomaly. The reanalysis also finds one that ended long before.
+func TestACorrectionMovesTheStartOfAnAlarm(t *testing.T) {
+	const day = 24 * time.Hour
+	slow := func(from time.Time) entropy.Event {
+		e := deviation("supplier:a", "delivered", "run")
+		e.Attrs = fmt.Appendf(nil, `{"from":%[1]q,"window":{"from":%[1]q},%s`, from.Format(time.RFC3339), e.Attrs[1:])
+		return e
+	}
+	for _, restarts := range []bool{false, true} {
+		for _, days := range []int{0, 3, 50} {
+			for _, moves := range []bool{false, true} {
+				l, want := newTimeline(t, restarts), `\(run\): it was withdrawn[^|]*$`
+				earlier, first, moved := slow(noon.Add(-201*day)), slow(noon.Add(-9*day)), slow(noon.Add(-8*day))
+				l.happen(first)
+				l.pass(2 * time.Minute)
+				l.passDays(days)
+				l.rows, first.Tags["outcome"] = nil, imports.WithdrawnOutcome
+				l.happen(ended(first, "forgotten"))
+				l.age = l.now.Sub(noon) + 200*day
+				if l.happen(earlier, ended(earlier, "adopted")); moves {
+					l.age = l.now.Sub(noon)
+					l.happen(moved)
+					l.pass(time.Hour)
+					l.want("Alarm")
+					l.happen(ended(moved, "normal"))
+					want = `\(run\): it is back to normal[^|]*$`
+				}
+				l.pass(time.Hour)
+				l.want("Alarm", want)
+			}
+		}
 	}
 }

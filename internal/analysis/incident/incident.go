@@ -191,6 +191,19 @@ func (t *Tracker[T]) Resolve(id, outcome string, now time.Time) {
 	}
 }
 
+// Reopen finds a closed alarm that satisfies match, in an incident that has not ended, and reopens it under an additional ID.
+func (t *Tracker[T]) Reopen(id string, now time.Time, match func(*Alarm[T]) bool) {
+	for _, x := range t.all {
+		for _, a := range x.Alarms {
+			if !a.Open && match(a) && !x.Ended(now) {
+				t.byAlarm[id], x.byID[id], a.Outcome = x, a, ""
+				x.setOpen(a, true, now)
+				return
+			}
+		}
+	}
+}
+
 // ForgetEnded drops the announced incidents that have ended or expired.
 func (t *Tracker[T]) ForgetEnded(now time.Time) {
 	t.forget(func(x *Incident[T]) bool { return x.Announced && (x.Ended(now) || x.Expired(now)) })
