@@ -214,3 +214,12 @@ func TestTheEndOfAWindowAlarmInAnInfrequentSeries(t *testing.T) {
 		}
 	}
 }
+
+func TestLateDeliveriesDoNotHideASpeedup(t *testing.T) {
+	w := newWeeklySupplier()
+	w.deliver(slices.Repeat([]int{19, 20, 21, 22}, 75)...)
+	w.deliver(slices.Repeat(append([]int{9, 200}, slices.Repeat([]int{9, 10, 11}, 6)...), 3)...)
+	if ends := w.Ended(); !slices.ContainsFunc(ends, func(e Ended) bool { return e.Channel != Run && e.How == EndedAdopted }) {
+		t.Errorf("%+v", ends)
+	}
+}

@@ -181,7 +181,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		r.P = max(r.P, provable(&in))
 	}
 	if s.deviating() && at.Sub(s.opened) >= a.config.Adopt {
-		if known && s.isInfrequent() && r.P > normalWindow { // three normal windows would take too long
+		if known && s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 { // three normal windows would take too long
 			a.windowEnded(s, at, EndedNormal)
 			s.lastP = 0
 			return
@@ -201,8 +201,9 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		}
 		return
 	}
-	if s.isInfrequent() && !s.deviating() && (w.tainted || s.slow()) { // its slow runs were reported, perhaps weeks ago
-		s.lastP, s.pending = 0, nil
+	if s.isInfrequent() && !s.deviating() && (w.tainted || s.slow()) && r.Ratio > muchFaster {
+		// Its slow runs were reported, perhaps weeks ago. It only adds some evidence to the next window.
+		s.lastP, s.pending = max(r.P, normalWindow), nil
 		return
 	}
 	p := r.P
@@ -235,10 +236,13 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	s.pending, s.summary = &w, r.Summary
 }
 
+// muchFaster is the ratio of medians at which shorter durations need an alarm.
+const muchFaster = 2.0 / 3
+
 // slightlyFaster reports whether the only change is that a step takes less time, by under a third. That needs no
 // attention, unlike a step that ends much too soon.
 func slightlyFaster(r *detect.Result) bool {
-	return (r.Channel == detect.Location || r.Channel == detect.Shape && r.Is.P95 <= r.Was.P95) && r.Ratio < 1 && r.Ratio > 2.0/3
+	return (r.Channel == detect.Location || r.Channel == detect.Shape && r.Is.P95 <= r.Was.P95) && r.Ratio < 1 && r.Ratio > muchFaster
 }
 
 // waitsLess reports whether s measures a waiting time inside Entropy, such as time in a queue, and that time has become
