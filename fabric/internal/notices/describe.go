@@ -57,8 +57,11 @@ type alarm struct {
 
 	ends *alarm // the alarm that this value ends, as far as the event of its end describes it
 
-	began, raised time.Time // of an anomaly, by the times of its events
+	began, ended time.Time // of an anomaly, by the times of its events; an alarm has the first, and its end the second
 }
+
+// endCause returns the deduplication key of the message that resolves the incident that this alarm began.
+func (a *alarm) endCause() string { return "end " + a.cause }
 
 // isSeriesAnomaly reports whether the alarm is about a lasting anomaly of a whole series, rather than of one case.
 func (a *alarm) isSeriesAnomaly() bool {
@@ -188,7 +191,7 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 		fields: map[string]any{"entity": e.EntityID, "step": d.Step, "channel": d.Channel},
 		rule: incident.Rule{ID: hourly, Topics: []string{topic, e.EntityID}, Covers: map[string]time.Duration{e.EntityID: sameSubject},
 			Symptom: true, Hold: relapse}}
-	a.repeat, a.began, a.raised = imports.Repeats(e, maxAlarmAge), d.Window.From, e.TS
+	a.repeat, a.began = imports.Repeats(e, maxAlarmAge), d.Window.From
 	r := &a.rule
 	if r.Lasts = incident.Lasts(d.Channel, !d.Sensitive); r.Lasts {
 		r.ID, r.Covers[topic] = fmt.Sprint(topic, e.CorrelationID, d.Window.From.UnixNano()), sameFault
@@ -234,7 +237,7 @@ func describeEnd(e *entropy.Event) *alarm {
 	if json.Unmarshal(e.Attrs, &r) != nil {
 		return nil
 	}
-	a := &alarm{outcome: cmp.Or(e.Tags["outcome"], outcomes[r.How], unwatched)}
+	a := &alarm{outcome: cmp.Or(e.Tags["outcome"], outcomes[r.How], unwatched), ended: e.TS}
 	if e.Tags["manual"] != "" {
 		a.resumed = e.Tags["worker"]
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
-	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
@@ -27,7 +26,7 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
-		continueWithdrawn(t, a, now)
+		n.continueWithdrawn(ctx, name, a, now)
 		switch target := n.targets[name]; {
 		case a == nil || n.applyEnd(ctx, name, a, now) || !target.Serves(a.tenant) || a.except == name:
 		case a.repeat && t.Find(&a.rule, now) == nil:
@@ -44,29 +43,18 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	return nil
 }
 
-// continueWithdrawn lets a series' alarm continue the one that a correction has just withdrawn. A correction may move the
-// start of an anomaly, which is part of its ID.
-func continueWithdrawn(t *incident.Tracker[*alarm], a *alarm, now time.Time) {
-	if a == nil || !a.isSeriesAnomaly() || t.Has(a.rule.ID) {
-		return
-	}
-	t.Reopen(a.rule.ID, now, func(old *incident.Alarm[*alarm]) bool {
-		return old.Outcome == imports.WithdrawnOutcome && old.Value.subject == a.subject && !a.raised.Before(old.Value.began)
-	})
-}
-
 // applyEnd updates a target's incidents if the given alarm signals that an earlier alarm has ended or that a worker was
 // resumed. It reports whether that was the case.
 func (n *Notifier) applyEnd(ctx context.Context, target string, a *alarm, now time.Time) bool {
 	t := n.incidents[target]
 	// An alarm that was sent is no longer tracked if it is old, or if a correction removed it from the ledger before a restart.
-	if a.ends != nil && !t.Has(a.rule.ID) && n.sent(ctx, target, a.ends.cause) {
+	if a.ends != nil && t.Alarm(a.rule.ID) == nil && n.sent(ctx, target, a.ends.cause) {
 		alone := a.ends.rule
 		alone.Topics = nil
 		t.Raise(alone, a.ends, now).Announced = true
 	}
 	if a.outcome != "" {
-		t.Resolve(a.rule.ID, a.outcome, now)
+		t.Resolve(a.rule.ID, outcomeFor(t.Alarm(a.rule.ID), a), now)
 	}
 	if a.resumed != "" {
 		for _, x := range t.Incidents() {
@@ -306,7 +294,7 @@ func resolution(x *incident.Incident[*alarm]) *alarm {
 	if open := subjects(x, func(a *incident.Alarm[*alarm]) bool { return a.Open }); open != "" {
 		m.subject += " (still open: " + open + ")"
 	}
-	m.kind, m.cause, m.former, m.fields = "resolved", "end "+m.cause, "", maps.Clone(m.fields)
+	m.kind, m.cause, m.former, m.fields = "resolved", m.endCause(), "", maps.Clone(m.fields)
 	delete(m.fields, "example")
 	m.text = fmt.Sprintf("%s: %s: %s", word, m.subject, strings.Join(outcomes, " | "))
 	return &m
@@ -342,7 +330,7 @@ func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, new
 	n.alarming.Lock()
 	defer n.alarming.Unlock()
 	for name, t := range n.incidents {
-		continueWithdrawn(t, a, at)
+		n.continueWithdrawn(ctx, name, a, at)
 		if target := n.targets[name]; n.applyEnd(ctx, name, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
 			continue
 		}

@@ -88,30 +88,57 @@ func TestTheEndOfAReanalyzedAlarmIsSentOnce(t *testing.T) {
 	}
 }
 
+const day = 24 * time.Hour
+
+// slowSince returns an alarm about slow deliveries.
+func slowSince(from time.Time) entropy.Event {
+	e := deviation("supplier:a", "delivered", "run")
+	e.Attrs = fmt.Appendf(nil, `{"from":%[1]q,"window":{"from":%[1]q},%s`, from.Format(time.RFC3339), e.Attrs[1:])
+	return e
+}
+
+// Each correction removes the alarm that the previous one found again, but the withdrawals stay in the ledger.
+func TestNightlyCorrectionsKeepAnAlarmOpen(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		for _, shift := range []time.Duration{0, -day} {
+			l, from := newTimeline(t, restarts), noon
+			l.happen(slowSince(from))
+			for range 5 {
+				l.passDays(1)
+				end := ended(slowSince(from), "forgotten")
+				from = from.Add(shift)
+				again := slowSince(from)
+				l.rows, end.Tags["outcome"], again.Tags[imports.ReanalyzedTag] = l.rows[:len(l.rows)-1], imports.WithdrawnOutcome, "1m"
+				l.happen(end, again)
+			}
+			l.pass(time.Hour)
+			l.want("Alarm")
+			l.happen(ended(slowSince(from), "normal"))
+			l.pass(time.Hour)
+			l.want("Alarm", `\(run\): it is back to normal[^|]*$`)
+		}
+	}
+}
+
 // A correction moves the start of an open anomaly, or removes the anomaly. The reanalysis also finds one that ended long before.
 func TestACorrectionMovesTheStartOfAnAlarm(t *testing.T) {
-	const day = 24 * time.Hour
-	slow := func(from time.Time) entropy.Event {
-		e := deviation("supplier:a", "delivered", "run")
-		e.Attrs = fmt.Appendf(nil, `{"from":%[1]q,"window":{"from":%[1]q},%s`, from.Format(time.RFC3339), e.Attrs[1:])
-		return e
-	}
 	for _, restarts := range []bool{false, true} {
 		for _, days := range []int{0, 3, 50} {
-			for _, moves := range []bool{false, true} {
+			for _, shift := range []time.Duration{0, day, -5 * day} {
 				l, want := newTimeline(t, restarts), `\(run\): it was withdrawn[^|]*$`
-				earlier, first, moved := slow(noon.Add(-201*day)), slow(noon.Add(-9*day)), slow(noon.Add(-8*day))
+				earlier, first, moved := slowSince(noon.Add(-201*day)), slowSince(noon.Add(-9*day)), slowSince(noon.Add(shift-9*day))
 				l.happen(first)
 				l.pass(2 * time.Minute)
 				l.passDays(days)
 				l.rows, first.Tags["outcome"] = nil, imports.WithdrawnOutcome
 				l.happen(ended(first, "forgotten"))
 				l.age = l.now.Sub(noon) + 200*day
-				if l.happen(earlier, ended(earlier, "adopted")); moves {
-					l.age = l.now.Sub(noon)
+				if l.happen(earlier, ended(earlier, "adopted")); shift != 0 {
+					l.age = l.now.Sub(noon) + 9*day - shift
 					l.happen(moved)
 					l.pass(time.Hour)
 					l.want("Alarm")
+					l.age = l.now.Sub(noon)
 					l.happen(ended(moved, "normal"))
 					want = `\(run\): it is back to normal[^|]*$`
 				}

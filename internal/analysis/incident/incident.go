@@ -131,8 +131,13 @@ func NewTracker[T any]() *Tracker[T] {
 // Incidents returns the incidents that have not been forgotten, oldest first.
 func (t *Tracker[T]) Incidents() []*Incident[T] { return t.all }
 
-// Has reports whether the alarm with the given ID is in an incident that has not been forgotten.
-func (t *Tracker[T]) Has(id string) bool { return t.byAlarm[id] != nil }
+// Alarm returns the alarm with the given ID, or nil if it is unknown or forgotten.
+func (t *Tracker[T]) Alarm(id string) *Alarm[T] {
+	if x := t.byAlarm[id]; x != nil {
+		return x.byID[id]
+	}
+	return nil
+}
 
 // Find returns the incident that an alarm belongs to, or nil if it would begin a new incident.
 func (t *Tracker[T]) Find(r *Rule, now time.Time) *Incident[T] {
@@ -191,17 +196,10 @@ func (t *Tracker[T]) Resolve(id, outcome string, now time.Time) {
 	}
 }
 
-// Reopen finds a closed alarm that satisfies match, in an incident that has not ended, and reopens it under an additional ID.
-func (t *Tracker[T]) Reopen(id string, now time.Time, match func(*Alarm[T]) bool) {
-	for _, x := range t.all {
-		for _, a := range x.Alarms {
-			if !a.Open && match(a) && !x.Ended(now) {
-				t.byAlarm[id], x.byID[id], a.Outcome = x, a, ""
-				x.setOpen(a, true, now)
-				return
-			}
-		}
-	}
+// Reopen opens an alarm of the incident x again, and makes it known under the given ID too.
+func (t *Tracker[T]) Reopen(x *Incident[T], a *Alarm[T], id string, now time.Time) {
+	t.byAlarm[id], x.byID[id], a.Outcome = x, a, ""
+	x.setOpen(a, true, now)
 }
 
 // ForgetEnded drops the announced incidents that have ended or expired.
