@@ -181,13 +181,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		r.P = max(r.P, provable(&in))
 	}
 	if s.deviating() && at.Sub(s.opened) >= a.config.Adopt {
-		if known && s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 { // three normal windows would take too long
-			a.windowEnded(s, at, EndedNormal)
-			s.lastP = 0
-			return
-		}
-		a.adoptDurations(s, at)
-		s.learnWindow(&w)
+		a.endOldDeviation(s, &w, &r, at)
 		return
 	}
 	if !known || !s.ready() {
@@ -201,9 +195,8 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		}
 		return
 	}
-	if s.isInfrequent() && !s.deviating() && (w.tainted || s.slow()) && r.Ratio > muchFaster {
-		// Its slow runs were reported, perhaps weeks ago. It only adds some evidence to the next window.
-		s.lastP, s.pending = max(r.P, normalWindow), nil
+	if s.repeatsRunAlarm(&w, &r) {
+		s.lastP, s.pending = max(r.P, normalWindow), nil // it only adds some evidence to the next window
 		return
 	}
 	p := r.P
@@ -234,6 +227,11 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		s.remember(s.summary)
 	}
 	s.pending, s.summary = &w, r.Summary
+}
+
+// repeatsRunAlarm reports whether an alarm about a window would only repeat one about its slow runs, perhaps weeks later.
+func (s *series) repeatsRunAlarm(w *window, r *detect.Result) bool {
+	return s.isInfrequent() && w.to.Sub(w.from) > 7*oneDay && !s.deviating() && (w.tainted || s.slow()) && r.Ratio > muchFaster
 }
 
 // muchFaster is the ratio of medians at which shorter durations need an alarm.
@@ -277,6 +275,18 @@ func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
 	if brief {
 		a.widen(s)
 	}
+}
+
+// endOldDeviation adopts a deviation that has lasted for Config.Adopt. In an infrequent series, where three normal windows
+// take too long, one is enough to end it as normal instead. r is zero if the window w was not tested.
+func (a *Analyzer) endOldDeviation(s *series, w *window, r *detect.Result, at time.Time) {
+	if s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 {
+		a.windowEnded(s, at, EndedNormal)
+		s.lastP = 0
+		return
+	}
+	a.adoptDurations(s, at)
+	s.learnWindow(w)
 }
 
 // widen lengthens a series' windows after a brief deviation that ended by itself, because bursty series vary from
