@@ -41,11 +41,11 @@ func portOf(address string) int {
 // transport opens a socket on the test network.
 func (n *fabricNet) transport(t *testing.T) *cutTransport {
 	t.Helper()
-	nt, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{"127.0.0.1"}, Logger: log.New(io.Discard, "", 0)})
-	if err != nil {
+	conf := memberlist.Config{BindAddr: "127.0.0.1", Logger: log.New(io.Discard, "", 0)}
+	if err := bindFreePort(&conf); err != nil {
 		t.Fatal(err)
 	}
-	return &cutTransport{NetTransport: nt, net: n}
+	return &cutTransport{NetTransport: conf.Transport.(*memberlist.NetTransport), net: n}
 }
 
 // cutTransport drops traffic on the links that the test has cut.

@@ -217,8 +217,8 @@ func TestAdvertisedPortOverridesAnAutomaticOne(t *testing.T) {
 }
 
 // Gossip finds a port that is free for both TCP and UDP while other programs hold some.
+// The test is not parallel, because it could take the port of a node that another test restarts.
 func TestAutomaticPortIsFree(t *testing.T) {
-	t.Parallel()
 	for range 500 {
 		other, err := net.ListenPacket("udp", "127.0.0.1:0")
 		if err != nil {
