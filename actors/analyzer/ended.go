@@ -58,7 +58,7 @@ func (a *Analyzer) windowEnded(s *series, at time.Time, how string) {
 		s.runs.log.dropSince(s.from)
 	}
 	a.ended = append(a.ended, Ended{Entity: s.name(), Step: s.step, Channel: s.channel, From: s.from, At: at, How: how})
-	s.opened, s.channel, s.from = time.Time{}, "", time.Time{}
+	s.opened, s.channel, s.from, s.withRun = time.Time{}, "", time.Time{}, false
 	a.open--
 }
 

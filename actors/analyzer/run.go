@@ -235,12 +235,25 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		}
 		return
 	}
-	rare := r.took.PerDay(o.At) <= rareRuns
-	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) || r.clean < slowdownRecovery && r.isIntermittent() {
+	if r.clean++; r.clean < s.runsToRecover(o.At) {
 		return
 	}
+	s.now.recovered = s.now.recovered || r.clean >= cleanWindows
 	a.runEnded(s, o.At, EndedNormal)
 	r.learn(o)
+}
+
+// runsToRecover returns the number of usual runs in a row that end the open episode.
+func (s *series) runsToRecover(at time.Time) int {
+	switch r := s.runs; {
+	case s.withRun && !r.isBackAtMedian():
+		return 2 * slowdownRecovery
+	case r.isIntermittent():
+		return slowdownRecovery
+	case r.took.PerDay(at) <= rareRuns:
+		return min(cleanWindows, r.faulty)
+	}
+	return cleanWindows
 }
 
 func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
@@ -249,5 +262,9 @@ func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
 		r.log.dropSince(r.from)
 	}
 	a.finish(&r.episode, s.name(), s.step, Run, at, how)
+	if s.withRun {
+		a.windowEnded(s, at, how)
+		s.lastP = 0
+	}
 	r.long.length, r.left, r.slowed = 0, 0, false
 }

@@ -173,33 +173,56 @@ func TestDriftCountsAsFewerRuns(t *testing.T) {
 	}
 }
 
-// A daily supplier has enough deliveries for the tests of windows too. They must not report a slowdown again, or adopt it
-// after it is over.
+// dailySupplier returns an analyzer that has learned about a year of daily deliveries, and a function that feeds it more.
+func dailySupplier(seed uint64) (*Analyzer, func(days int, factor float64) []Deviation) {
+	a, r, at := New(Config{}), rand.New(rand.NewPCG(seed, 3)), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
+	deliver := func(days int, factor float64) []Deviation {
+		all := make([]Observation, days)
+		for i := range all {
+			at = at.Add(oneDay)
+			took := time.Duration(math.Round(10*factor*math.Exp(0.2*r.NormFloat64()))) * oneDay
+			all[i] = Observation{Entity: "supplier:a", Step: "delivered", At: at, Timed: true, Latency: took}
+		}
+		return alarms(feed(a, all))
+	}
+	deliver(300+int(seed), 1)
+	a.Ended()
+	return a, deliver
+}
+
+// A daily supplier has enough deliveries for the tests of windows too. They must not report or adopt a slowdown after it is over.
 func TestADailySupplierThatSlowsDownTwice(t *testing.T) {
 	for factor, want := range map[float64]int{1.4: 25, 2: 100} {
-		var first, repeated, adopted, second int
+		var first, second int
 		for seed := range uint64(100) {
-			a, r, at := New(Config{}), rand.New(rand.NewPCG(seed, 3)), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
-			deliver := func(days int, factor float64) int {
-				all := make([]Observation, days)
-				for i := range all {
-					at = at.Add(oneDay)
-					took := time.Duration(math.Round(10*factor*math.Exp(0.2*r.NormFloat64()))) * oneDay
-					all[i] = Observation{Entity: "supplier:a", Step: "delivered", At: at, Timed: true, Latency: took}
-				}
-				return len(alarms(feed(a, all)))
+			a, deliver := dailySupplier(seed)
+			first += min(1, len(deliver(15, factor))+len(deliver(70, 1)))
+			ends := a.Ended()
+			if a.open > 0 || slices.ContainsFunc(ends, func(e Ended) bool { return e.How != EndedNormal || !e.At.Equal(ends[0].At) }) {
+				t.Errorf("%v times as slow, seed %d: %d open, and the alarms must end together: %+v", factor, seed, a.open, ends)
 			}
-			deliver(300+int(seed), 1)
-			found := deliver(15, factor) + deliver(70, 1)
-			first, repeated = first+min(1, found), repeated+max(0, found-1)
-			if slices.ContainsFunc(a.Ended(), func(e Ended) bool { return e.How == EndedAdopted }) {
-				adopted++
-			}
-			second += min(1, deliver(15, factor))
+			second += min(1, len(deliver(15, factor)))
 		}
-		if min(first, second) < want || repeated > 0 || adopted > 0 {
-			t.Errorf("%v times as slow: %d found, %d repeated, %d adopted; %d found the second time", factor, first, repeated, adopted, second)
+		if min(first, second) < want {
+			t.Errorf("%v times as slow: %d found, and %d the second time", factor, first, second)
 		}
+	}
+}
+
+// Rules may match only the channels of windows, so an alarm about slow runs does not replace their alarms.
+func TestALastingSlowdownAlsoRaisesAWindowAlarm(t *testing.T) {
+	var found, recovered int
+	for seed := range uint64(100) {
+		a, deliver := dailySupplier(seed)
+		if slices.ContainsFunc(deliver(150, 1.5), func(d Deviation) bool { return d.Channel != Run }) {
+			found++
+		}
+		if slices.ContainsFunc(a.Ended(), func(e Ended) bool { return e.Channel != Run && e.How != EndedAdopted }) {
+			recovered++
+		}
+	}
+	if found < 85 || recovered > 2 {
+		t.Errorf("%d of 100 found, and %d of them ended as normal", found, recovered)
 	}
 }
 

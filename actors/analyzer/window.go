@@ -41,6 +41,7 @@ type series struct {
 	channel string        // the channel of that deviation
 	from    time.Time     // start of that deviation's first window
 	clean   int           // consecutive normal windows since then
+	withRun bool          // the deviation confirms the open alarm about slow runs, and ends with it
 	span    time.Duration // minimum window duration; 0 means Config.MinSpan
 	repeats int           // late and missing events since the last on-time one
 	absent  time.Time     // when the first of those became late; zero if none
@@ -70,12 +71,13 @@ type series struct {
 
 // window is a batch of consecutive observations that are tested together.
 type window struct {
-	from, to time.Time
-	cells    []cell
-	n        int
-	cases    [3]string // example cases, from its slowest observations
-	slowest  [3]uint8
-	tainted  bool // it overlaps an alarm about slow runs, so it must not be learned as normal
+	from, to  time.Time
+	cells     []cell
+	n         int
+	cases     [3]string // example cases, from its slowest observations
+	slowest   [3]uint8
+	tainted   bool // it overlaps an alarm about slow runs, so it must not be learned as normal
+	recovered bool // several usual runs in it have ended such an alarm
 }
 
 // cell counts the observations that fall in one duration bucket and one hour of the week.
@@ -172,7 +174,9 @@ func (a *Analyzer) observe(s *series, at time.Time, bucket int, id string) {
 func (a *Analyzer) close(s *series, at time.Time) {
 	w := s.now
 	s.now, s.shown = window{}, &w
-	s.windows++
+	if s.windows++; s.withRun {
+		return
+	}
 	var r detect.Result
 	known := s.norm().N() >= baseline.Young && s.knows(&w, false)
 	if known {
@@ -195,7 +199,8 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		}
 		return
 	}
-	if s.repeatsRunAlarm(&w, &r) {
+	byRuns := s.isInfrequent() && r.Ratio > muchFaster // its windows fill slowly, so its runs tell when a slowdown is over
+	if byRuns && w.recovered && !s.slow() && !s.deviating() {
 		s.lastP, s.pending = max(r.P, normalWindow), nil // it only adds some evidence to the next window
 		return
 	}
@@ -215,6 +220,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit && !slightlyFaster(&r) && !s.waitsLess(&r) {
 		s.opened, s.channel, s.from, s.clean, s.pending = at, r.Channel, w.from, 0, nil
+		s.withRun = byRuns && s.slow() && s.runs.faulty >= leastSlowRuns
 		a.open++
 		a.report(s, &w, &r, p, limit)
 		return
@@ -227,11 +233,6 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		s.remember(s.summary)
 	}
 	s.pending, s.summary = &w, r.Summary
-}
-
-// repeatsRunAlarm reports whether an alarm about a window would only repeat one about its slow runs, perhaps weeks later.
-func (s *series) repeatsRunAlarm(w *window, r *detect.Result) bool {
-	return s.isInfrequent() && w.to.Sub(w.from) > 7*oneDay && !s.deviating() && (w.tainted || s.slow()) && r.Ratio > muchFaster
 }
 
 // muchFaster is the ratio of medians at which shorter durations need an alarm.
