@@ -106,6 +106,9 @@ func (l *LedgerConfig) Validate() error {
 // before that time.
 const notifiedFile = "notified"
 
+// incidentsFile holds the open incidents of the notification targets.
+const incidentsFile = "incidents.json"
+
 // openAnalysis opens the analysis engine, the notifier and the activity watcher. All three subscribe to the journal's commits.
 func (c *Control) openAnalysis(ctx context.Context) (err error) {
 	cfg := &c.cfg
@@ -141,7 +144,7 @@ func (c *Control) connectAnalysis(ctx context.Context) error {
 		return err
 	}
 	return c.notifier.Connect(ctx, notices.Config{Service: c.Service(), Ledger: c.analysis.Ledger(), Secrets: c.vault.UsedBy,
-		Ready: c.ready, Muted: c.analysis.Muted, Logger: c.cfg.Logger})
+		IncidentsFile: c.dir.Join(incidentsFile), Ready: c.ready, Muted: c.analysis.Muted, Logger: c.cfg.Logger})
 }
 
 // Entropy returns the analyzer's service for in-process use, or nil if the analyzer is off.

@@ -32,11 +32,8 @@ const (
 func (n *Notifier) wantsAlarms() bool { return len(n.incidents) > 0 }
 
 // placeCursor sets the position from which the notifier reads the ledger. On first use that is the end, so that old
-// alarms are not sent. If no target receives alarms, it deletes the saved position.
+// alarms are not sent.
 func (n *Notifier) placeCursor(ctx context.Context) error {
-	if !n.wantsAlarms() {
-		return n.conf.Ledger.Forget(ctx, cursor)
-	}
 	row, err := n.conf.Ledger.Cursor(ctx, cursor)
 	if err != nil || row > 0 {
 		return err
@@ -148,10 +145,18 @@ func otherMissingWorkers(status *entropy.Status, except string) string {
 }
 
 // pollAlarms periodically sends the status's alarms, alarms about lost workers, and incident messages that have become due.
+// It also saves the incidents.
 func (n *Notifier) pollAlarms(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
+	save := func() {
+		if err := n.saveIncidents(context.WithoutCancel(ctx)); err != nil {
+			n.conf.Logger.Warn("cannot save the open incidents", "error", err)
+		}
+	}
+	defer save()
 	for {
+		save()
 		select {
 		case <-ctx.Done():
 			return

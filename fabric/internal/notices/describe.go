@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
 	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 	"github.com/entropy-fabric/entropy/internal/analysis/incident"
@@ -29,6 +30,10 @@ const (
 	relapse = 5 * time.Minute
 	// sameOutage is the longest time between two overdue cases of one outage.
 	sameOutage = 30 * time.Minute
+	// sameSlowdown is how long an open incident about slow runs absorbs the alarms about their windows.
+	sameSlowdown = 365 * 24 * time.Hour
+	// sameRareStep is how long an incident about a rare step absorbs the further cases with that step.
+	sameRareStep = 30 * 24 * time.Hour
 
 	topicJobs = "jobs" // any anomaly of Entropy's own jobs and workers
 )
@@ -54,8 +59,6 @@ type alarm struct {
 	outcome string        // if set, this value ends the earlier alarm with the same rule.ID, and says how
 	repeat  bool          // it was found again after an import changed, so it can only continue an incident
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
-
-	ends *alarm // the alarm that this value ends, as far as the event of its end describes it
 
 	began, ended time.Time // of an anomaly, by the times of its events; an alarm has the first, and its end the second
 }
@@ -170,7 +173,7 @@ func describePeer(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 
 func describeLoss(w *entropy.WorkerInfo) *alarm {
 	id, topic := fmt.Sprint(w.ID, " lost ", w.LostAt.UnixMilli()), fmt.Sprint(w.ID, " lost")
-	return &alarm{kind: "lost", cause: id, text: fmt.Sprintf("Alarm: worker %s is lost: %s", w.ID, w.Reason), fields: map[string]any{"worker": w.ID},
+	return &alarm{kind: "lost", cause: id, text: fmt.Sprintf("Alarm: worker %s is lost: %s", w.ID, w.Reason), fields: map[string]any{"worker": string(w.ID)},
 		subject: fmt.Sprintf("worker %s was lost", w.ID), rule: incident.Rule{ID: id, Topics: []string{topic}, Lasts: true, Hold: relapse,
 			Covers: map[string]time.Duration{topic: sameFault, topicOn(string(w.ID)): sameFault, topicJobs: attributionWindow}}}
 }
@@ -184,6 +187,24 @@ func anomalyTopic(e *entropy.Event, step, channel string) string {
 	return fmt.Sprintf("%q %q %s ", e.EntityID, step, channel)
 }
 
+// anomalyID returns the ID of an alarm about a lasting anomaly, given the event that raises or ends the alarm.
+func anomalyID(e *entropy.Event, step, channel string, from time.Time) string {
+	return fmt.Sprint(anomalyTopic(e, step, channel), e.CorrelationID, from.UnixNano())
+}
+
+// groupSlowdown lets an alarm about a window of durations join the open alarm about the series' slow runs, which can come weeks earlier.
+func groupSlowdown(r *incident.Rule, e *entropy.Event, d *entropy.DeviationAttrs) {
+	topic := anomalyTopic(e, d.Step, "slowdown")
+	switch d.Channel {
+	case analyzer.Run:
+		r.Covers[topic] = sameSlowdown
+	case detect.Location, detect.Shape, detect.Spread, detect.Tail:
+		if d.Direction != "faster" {
+			r.Topics, r.Fault = append(r.Topics, topic), incident.Fault(e.EntityID, d.Step, analyzer.Run)
+		}
+	}
+}
+
 func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	topic, subject := anomalyTopic(e, d.Step, d.Channel), fmt.Sprintf("anomaly in %s, step %s (%s)", e.EntityID, d.Step, d.Channel)
 	hourly := fmt.Sprintf("%q %q %s %d", e.EntityID, d.Step, d.Channel, e.TS.Truncate(time.Hour).Unix())
@@ -194,9 +215,10 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	a.repeat, a.began = imports.Repeats(e, maxAlarmAge), d.Window.From
 	r := &a.rule
 	if r.Lasts = incident.Lasts(d.Channel, !d.Sensitive); r.Lasts {
-		r.ID, r.Covers[topic] = fmt.Sprint(topic, e.CorrelationID, d.Window.From.UnixNano()), sameFault
+		r.ID, r.Covers[topic] = anomalyID(e, d.Step, d.Channel, d.Window.From), sameFault
 		a.cause, a.former = r.ID, hourly
 		r.Fault = incident.Fault(e.EntityID, d.Step, d.Channel)
+		groupSlowdown(r, e, d)
 		if (d.Channel == analyzer.Late || d.Channel == analyzer.Missing) && len(d.Examples) > 0 {
 			r.Lapse = sameOutage
 		}
@@ -209,8 +231,8 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	if d.Direction == "rare" { // group by step, because every event sequence with this rare step raises an anomaly
 		step, inCase := fmt.Sprintf("rare %q %q ", of, d.Step), "rare in "+e.CorrelationID
 		// A rare step is often harmless, so its incident must not hide other steps, except those that its message lists.
-		r.Topics, r.Covers = []string{step, inCase}, map[string]time.Duration{step: incident.MaxAge, inCase: groupWait}
-		r.ID, r.Wait, r.Hold = step+e.TS.UTC().Format(time.DateOnly), groupWait, incident.MaxAge
+		r.Topics, r.Covers = []string{step, inCase}, map[string]time.Duration{step: sameRareStep, inCase: groupWait}
+		r.ID, r.Wait, r.Hold = step+e.TS.UTC().Format(time.DateOnly), groupWait, sameRareStep
 		a.cause, a.text = r.ID, a.text+"; entropy surprise lists further cases with this step"
 	}
 	if of != entropy.KindWorker {
@@ -241,15 +263,11 @@ func describeEnd(e *entropy.Event) *alarm {
 	if e.Tags["manual"] != "" {
 		a.resumed = e.Tags["worker"]
 	}
-	if d := (&entropy.DeviationAttrs{Step: r.Step, Channel: r.Channel, Window: entropy.TimeWindow{From: r.From}}); entropy.IsPeerChannel(r.Channel) {
-		a.ends = describePeer(e, d)
+	if entropy.IsPeerChannel(r.Channel) {
+		a.rule.ID = peerID(e)
 	} else {
-		a.ends = describeAnomaly(e, d)
+		a.rule.ID = anomalyID(e, r.Step, r.Channel, r.From)
 	}
-	if !a.ends.rule.Lasts {
-		return nil
-	}
-	a.rule.ID = a.ends.rule.ID
 	return a
 }
 

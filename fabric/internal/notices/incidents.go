@@ -19,6 +19,9 @@ import (
 // maxListed limits how many alarms a message about an incident lists in addition to the first one.
 const maxListed = 8
 
+// remindFor is the age of an incident at which its reminders stop.
+const remindFor = 30 * 24 * time.Hour
+
 // alarm passes an alarm to each notification target, and does nothing if it is nil. Related alarms are grouped into
 // incidents, which sendIncidents reports later. An alarm that belongs to no incident gets its own message at once. A
 // target that is limited to some tenants gets no cluster-wide alarms, because they may mention other tenants' jobs.
@@ -28,7 +31,7 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	for name, t := range n.incidents {
 		n.continueWithdrawn(ctx, name, a, now)
 		switch target := n.targets[name]; {
-		case a == nil || n.applyEnd(ctx, name, a, now) || !target.Serves(a.tenant) || a.except == name:
+		case a == nil || n.applyEnd(name, a, now) || !target.Serves(a.tenant) || a.except == name:
 		case a.repeat && t.Find(&a.rule, now) == nil:
 		case a.rule.ID != "":
 			if a.rule.Lasts || !n.sent(ctx, name, a.cause) {
@@ -45,14 +48,8 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 
 // applyEnd updates a target's incidents if the given alarm signals that an earlier alarm has ended or that a worker was
 // resumed. It reports whether that was the case.
-func (n *Notifier) applyEnd(ctx context.Context, target string, a *alarm, now time.Time) bool {
+func (n *Notifier) applyEnd(target string, a *alarm, now time.Time) bool {
 	t := n.incidents[target]
-	// An alarm that was sent is no longer tracked if it is old, or if a correction removed it from the ledger before a restart.
-	if a.ends != nil && t.Alarm(a.rule.ID) == nil && n.sent(ctx, target, a.ends.cause) {
-		alone := a.ends.rule
-		alone.Topics = nil
-		t.Raise(alone, a.ends, now).Announced = true
-	}
 	if a.outcome != "" {
 		t.Resolve(a.rule.ID, outcomeFor(t.Alarm(a.rule.ID), a), now)
 	}
@@ -102,7 +99,7 @@ func (n *Notifier) mutedLosses(ctx context.Context, workers []entropy.WorkerInfo
 // trackLosses raises an alarm for each lost worker whose loss is neither expected nor muted, and ends it with the loss.
 func (n *Notifier) trackLosses(ctx context.Context, workers []entropy.WorkerInfo, now time.Time) {
 	before, states := n.lost, make(map[entropy.WorkerID]entropy.WorkerState)
-	wasMuted := n.muted
+	wasMuted, first := n.muted, n.muted == nil // a start may have added targets
 	n.lost, n.muted = make(map[string]entropy.WorkerID), n.mutedLosses(ctx, workers)
 	for i := range workers {
 		w := &workers[i]
@@ -113,7 +110,7 @@ func (n *Notifier) trackLosses(ctx context.Context, workers []entropy.WorkerInfo
 		if before[a.cause] == "" && n.muted[w.ID] {
 			continue
 		}
-		if n.lost[a.cause] = w.ID; before[a.cause] == "" {
+		if n.lost[a.cause] = w.ID; before[a.cause] == "" || first && !n.muted[w.ID] {
 			n.restoreAlarm(ctx, a, *w.LostAt, now.Sub(*w.LostAt) < maxAlarmAge || wasMuted[w.ID])
 		}
 	}
@@ -141,7 +138,7 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 				if err := n.requestAlarm(ctx, name, announcement(x), now); err != nil {
 					return err
 				}
-				x.Announced = true
+				x.Announced, x.Sent = true, n.sent(ctx, name, x.Alarms[0].Value.cause) // not if the target is at its limit
 			}
 			if err := n.remind(ctx, name, x, now); err != nil {
 				return err
@@ -155,11 +152,9 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// sendEnd sends the message about an incident that has ended, or that expires after its first alarm has ended.
+// sendEnd sends the message about an incident that has ended, if the target was told of its beginning.
 func (n *Notifier) sendEnd(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
-	first := x.Alarms[0]
-	over := x.Quiet() && !n.settleJob(ctx, target, x) && x.Ended(now) || x.Expired(now) && !first.Open
-	if !over || !n.sent(ctx, target, first.Value.cause) {
+	if !x.Quiet() || n.settleJob(ctx, target, x) || !x.Ended(now) || !x.Sent {
 		return nil
 	}
 	if end := resolution(x); end != nil {
@@ -171,7 +166,7 @@ func (n *Notifier) sendEnd(ctx context.Context, target string, x *incident.Incid
 // remind sends a message about an open incident once in each of the target's reminder intervals, unless it is muted.
 func (n *Notifier) remind(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
 	interval, age := n.targets[target].Remind.D(), now.Sub(x.Began())
-	if interval <= 0 || age < interval || !x.Announced || x.Quiet() {
+	if interval <= 0 || age < interval || age > remindFor || !x.Announced || x.Quiet() {
 		return nil
 	}
 	m := *x.Alarms[0].Value
@@ -298,45 +293,4 @@ func resolution(x *incident.Incident[*alarm]) *alarm {
 	delete(m.fields, "example")
 	m.text = fmt.Sprintf("%s: %s: %s", word, m.subject, strings.Join(outcomes, " | "))
 	return &m
-}
-
-// restoreIncidents rebuilds the incidents from the alarms that were handled before this process started.
-func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
-	handled, err := n.conf.Ledger.Cursor(ctx, cursor)
-	if err != nil {
-		return err
-	}
-	q := entropy.LedgerFilter{Types: described, Limit: entropy.MaxIngest} // no From: a recent import can raise alarms with old dates
-	for {
-		page, err := n.conf.Ledger.Events(ctx, q)
-		for i := range page.Entries {
-			row := &page.Entries[i]
-			if row.Row > handled || now.Sub(row.ReceivedAt) > incident.MaxAge {
-				continue
-			}
-			if a := describeRow(row, row.ReceivedAt); a != nil {
-				n.restoreAlarm(ctx, a, row.ReceivedAt, a.rule.Wait > 0 && now.Sub(row.ReceivedAt) < time.Hour)
-			}
-		}
-		if q.After = page.Next; err != nil || len(page.Entries) < q.Limit {
-			return err
-		}
-	}
-}
-
-// restoreAlarm replays a past alarm into each target's incidents. Unless the "news" argument is true, the alarm opens a
-// new incident only for the targets that were already notified of it.
-func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, news bool) {
-	n.alarming.Lock()
-	defer n.alarming.Unlock()
-	for name, t := range n.incidents {
-		n.continueWithdrawn(ctx, name, a, at)
-		if target := n.targets[name]; n.applyEnd(ctx, name, a, at) || a.rule.ID == "" || !target.Serves(a.tenant) {
-			continue
-		}
-		if told := n.sent(ctx, name, a.cause); told && a.rule.Lasts || (told || news) && !a.repeat || t.Find(&a.rule, at) != nil {
-			x := t.Raise(a.rule, a, at)
-			x.Announced = x.Announced || told
-		}
-	}
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -18,24 +20,47 @@ import (
 type timeline struct {
 	Ledger
 	*outbox
-	t        *testing.T
+	t        testing.TB
 	n        *Notifier
 	now      time.Time
 	rows     []entropy.LedgerEntry
+	last     uint64        // the number of the latest row
 	restarts bool          // restart the notifier before each step
 	age      time.Duration // how old events are when they arrive
 }
 
-func newTimeline(t *testing.T, restarts bool) *timeline {
+func newTimeline(t testing.TB, restarts bool) *timeline {
 	n, o := alarmNotifier()
-	return &timeline{outbox: o, t: t, n: n, now: noon, restarts: restarts}
+	l := &timeline{outbox: o, t: t, n: n, now: noon, restarts: restarts}
+	n.conf = Config{Service: o, Ledger: l, IncidentsFile: filepath.Join(t.TempDir(), "incidents.json"), Logger: slog.New(slog.DiscardHandler)}
+	return l
 }
 
-func (l *timeline) Cursor(context.Context, string) (uint64, error) { return uint64(len(l.rows)), nil }
+// restart replaces the notifier as a crash does, without saving its incidents.
+func (l *timeline) restart() {
+	old := l.n
+	l.n = newNotifier(old.targets)
+	l.n.savedSum = old.savedSum // avoids thousands of writes
+	if err := errors.Join(l.n.Connect(l.t.Context(), old.conf), l.n.restoreIncidents(l.t.Context(), l.now)); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *timeline) save() {
+	if err := l.n.saveIncidents(l.t.Context()); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *timeline) Last(context.Context) (uint64, error) { return l.last, nil }
+
+func (l *timeline) Forget(context.Context, string) error { return nil }
+
+func (l *timeline) Cursor(context.Context, string) (uint64, error) { return l.last, nil }
 
 func (l *timeline) Events(_ context.Context, q entropy.LedgerFilter) (page entropy.LedgerPage, _ error) {
 	for _, row := range l.rows {
-		if e := new(struct{ TS time.Time }); q.From.IsZero() || json.Unmarshal(row.Event, e) == nil && !e.TS.Before(q.From) {
+		if e := new(struct{ TS time.Time }); row.Row > q.After && json.Unmarshal(row.Event, e) == nil && !e.TS.Before(q.From) {
 			page.Entries = append(page.Entries, row)
 		}
 	}
@@ -54,7 +79,8 @@ func (l *timeline) happen(events ...entropy.Event) {
 	for _, e := range events {
 		e.TS, e.Source.System = l.now.Add(-l.age), "entropy"
 		text, _ := json.Marshal(&e)
-		row := entropy.LedgerEntry{Row: uint64(len(l.rows) + 1), ReceivedAt: l.now, Event: text}
+		l.last++
+		row := entropy.LedgerEntry{Row: l.last, ReceivedAt: l.now, Event: text}
 		l.rows = append(l.rows, row)
 		if err := errors.Join(l.n.alarm(l.t.Context(), describeRow(&row, l.now), l.now), l.n.sendIncidents(l.t.Context(), l.now)); err != nil {
 			l.t.Fatal(err)
@@ -64,14 +90,14 @@ func (l *timeline) happen(events ...entropy.Event) {
 
 func (l *timeline) pass(d time.Duration) {
 	for end := l.now.Add(d); l.now.Before(end); {
-		var err error
 		if l.now = l.now.Add(pollInterval); l.restarts {
-			l.n = newNotifier(l.n.targets)
-			l.n.conf = Config{Service: l.outbox, Ledger: l}
-			err = l.n.restoreIncidents(l.t.Context(), l.now)
+			l.restart()
 		}
-		if err := errors.Join(err, l.n.sendIncidents(l.t.Context(), l.now)); err != nil {
+		if err := l.n.sendIncidents(l.t.Context(), l.now); err != nil {
 			l.t.Fatal(err)
+		}
+		if l.restarts {
+			l.save()
 		}
 	}
 }
@@ -278,6 +304,7 @@ func TestTheEndOfAnAlarmIsSentOnceAtAnyAge(t *testing.T) {
 				l.happen(e)
 				l.passDays(days)
 				l.want("Alarm")
+				l.prune()
 				l.happen(ended(e, "normal"), ended(external("supplier:unreported", "run", "2"), "normal"))
 				l.passDays(40)
 				l.want("Alarm", "Resolved: "+subject+".*back to normal")
@@ -286,13 +313,28 @@ func TestTheEndOfAnAlarmIsSentOnceAtAnyAge(t *testing.T) {
 	}
 }
 
-func TestAnExpiringIncidentReportsWhatHasEnded(t *testing.T) {
-	l, first := newTimeline(t, false), external("supplier:a", "outcome", "1")
-	l.happen(first, external("supplier:a", "run", "1"))
+func TestAWindowAlarmJoinsTheOpenAlarmAboutSlowRuns(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		l, runs, window := newTimeline(t, restarts), external("supplier:a", "run", "1"), external("supplier:a", "location", "2")
+		l.happen(runs)
+		l.passDays(100)
+		l.happen(window)
+		l.passDays(50)
+		l.happen(ended(runs, "normal"), ended(window, "normal"))
+		l.pass(time.Hour)
+		l.want(`Alarm.*\(run\)`, `Resolved.*\(run\).*\(location\)`)
+	}
+}
+
+func TestWindowAlarmsThatAreNoPartOfASlowdown(t *testing.T) {
+	l, runs, faster := newTimeline(t, true), external("supplier:a", "run", "1"), external("supplier:a", "location", "2")
+	faster.Attrs = append([]byte(`{"direction":"faster",`), faster.Attrs[1:]...)
+	l.happen(runs, external("supplier:a", "outcome", "1")) // the second keeps the incident open
 	l.passDays(2)
-	l.happen(ended(first, "normal"))
-	l.passDays(40)
-	l.want("Alarm.*outcome", `Resolved: .*\(outcome\) \(still open: .*\(run\)\)`)
+	l.happen(faster, external("supplier:b", "tail", "3"), ended(runs, "normal"))
+	l.passDays(2)
+	l.happen(external("supplier:a", "tail", "4"))
+	l.want("Alarm.*run", "Alarm.*location", "Alarm.*supplier:b", "Alarm.*supplier:a.*tail")
 }
 
 func TestRemindersLeaveOutAMutedStep(t *testing.T) {

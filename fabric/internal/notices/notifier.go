@@ -9,9 +9,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -49,6 +51,8 @@ type Ledger interface {
 type Config struct {
 	Service entropy.Service
 	Ledger  Ledger
+	// IncidentsFile is the path at which the open incidents are saved.
+	IncidentsFile string
 	// Ready returns an error if the control plane cannot write to its journal now.
 	Ready func() error
 	// Secrets returns the values of the secrets that a job was given, and false if some are unknown.
@@ -78,6 +82,9 @@ type Notifier struct {
 	missing []string                    // the texts of the missing workers' alarms, as of the latest new one
 	lost    map[string]entropy.WorkerID // the lost workers, by alarm; owned by pollAlarms
 	muted   map[entropy.WorkerID]bool   // the lost workers whose alarms wait for the end of a mute
+
+	savedRow uint64            // the ledger row of the incidents that were loaded at the start, or 0
+	savedSum [sha256.Size]byte // checksum of the incidents that were last saved; owned by pollAlarms
 
 	mu    sync.Mutex
 	due   map[dueReport]bool
@@ -137,6 +144,12 @@ func (n *Notifier) attempting(ctx context.Context, t *executor.Task) bool {
 // Connect supplies the notifier's remaining dependencies. Call it before Run.
 func (n *Notifier) Connect(ctx context.Context, conf Config) error {
 	n.conf = conf
+	if !n.wantsAlarms() { // the ends of the saved incidents will be missed
+		return errors.Join(os.RemoveAll(conf.IncidentsFile), conf.Ledger.Forget(ctx, cursor))
+	}
+	if err := n.loadIncidents(ctx); err != nil {
+		conf.Logger.Warn("cannot use the saved incidents; rebuilding those of the last 30 days from the ledger", "file", conf.IncidentsFile, "error", err)
+	}
 	return n.placeCursor(ctx)
 }
 
@@ -208,7 +221,9 @@ func (n *Notifier) Run(ctx context.Context) {
 			if workers, err := n.conf.Service.Workers(ctx); err == nil {
 				n.trackLosses(ctx, workers, time.Now())
 			}
-			if err := n.restoreIncidents(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			if err := n.restoreIncidents(ctx, time.Now()); ctx.Err() != nil {
+				return // incidents that are partly restored must not be saved
+			} else if err != nil {
 				n.conf.Logger.Warn("cannot read the open incidents; their ends are not sent", "error", err)
 			}
 			all.Go(func() { n.pollAlarms(ctx) })

@@ -137,6 +137,7 @@ func TestACorrectionMovesTheStartOfAnAlarm(t *testing.T) {
 					l.age = l.now.Sub(noon) + 9*day - shift
 					l.happen(moved)
 					l.pass(time.Hour)
+					l.passDays(days)
 					l.want("Alarm")
 					l.age = l.now.Sub(noon)
 					l.happen(ended(moved, "normal"))

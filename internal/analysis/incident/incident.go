@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// MaxAge is how long an incident is remembered if it does not end.
-const MaxAge = 30 * 24 * time.Hour
-
 // UnknownEntityHint is the hint of the error about a series whose entity has no series at all.
 const UnknownEntityHint = "list anomalies with entropy surprise; use KIND:* for all entities of a kind"
 
@@ -38,8 +35,8 @@ type Rule struct {
 
 // fault is the state of the alarms in an incident that have the same [Rule.Fault].
 type fault struct {
-	open  int       // open alarms without a Lapse
-	until time.Time // when it is over, if open is 0
+	Open  int       // open alarms without a Lapse
+	Until time.Time // when it is over, if Open is 0
 }
 
 // Alarm is an alarm in an incident.
@@ -53,7 +50,8 @@ type Alarm[T any] struct {
 // Incident is a group of alarms.
 type Incident[T any] struct {
 	Alarms    []*Alarm[T] // the first alarm began the incident
-	Announced bool        // the caller sets this
+	Announced bool        // the caller has sent the first message, or decided against it
+	Sent      bool        // the caller has sent it
 
 	byID           map[string]*Alarm[T]
 	faults         map[string]fault
@@ -72,9 +70,6 @@ func (x *Incident[T]) Quiet() bool { return x.open == 0 }
 
 // Ended reports whether the incident has been quiet for long enough.
 func (x *Incident[T]) Ended(now time.Time) bool { return x.Quiet() && now.Sub(x.changed) >= x.hold }
-
-// Expired reports whether the incident is older than [MaxAge].
-func (x *Incident[T]) Expired(now time.Time) bool { return now.Sub(x.began) > MaxAge }
 
 // Settle lets the incident end as soon as it is quiet, because no relapse is expected.
 func (x *Incident[T]) Settle() { x.hold = 0 }
@@ -99,16 +94,16 @@ func (x *Incident[T]) setOpen(a *Alarm[T], open bool, now time.Time) {
 	switch f := x.faults[a.Fault]; {
 	case a.Fault == "":
 	case a.Lapse == 0:
-		x.faults[a.Fault] = fault{f.open + change, now.Add(a.Hold)}
+		x.faults[a.Fault] = fault{f.Open + change, now.Add(a.Hold)}
 	case open:
-		x.faults[a.Fault] = fault{f.open, now.Add(a.Lapse)}
+		x.faults[a.Fault] = fault{f.Open, now.Add(a.Lapse)}
 	}
 }
 
 // takes reports whether a new alarm on a topic that the incident covers may join it.
 func (x *Incident[T]) takes(r *Rule, now time.Time) bool {
 	f, repeat := x.faults[r.Fault]
-	return !x.Ended(now) && (!repeat || f.open > 0 || now.Before(f.until))
+	return !x.Ended(now) && (!repeat || f.Open > 0 || now.Before(f.Until))
 }
 
 // Tracker groups alarms into incidents for one recipient. Its methods are idempotent. It is not safe for concurrent use.
@@ -162,7 +157,7 @@ func (t *Tracker[T]) Raise(r Rule, value T, now time.Time) *Incident[T] {
 	x := &Incident[T]{byID: make(map[string]*Alarm[T]), faults: make(map[string]fault), began: now, hold: r.Hold}
 	t.add(x, a, r.Lasts, now)
 	if !r.Symptom {
-		t.forget(func(other *Incident[T]) bool {
+		t.Forget(func(other *Incident[T]) bool {
 			first := other.Alarms[0]
 			explained := first.Symptom && !other.Announced && slices.ContainsFunc(first.Topics, func(topic string) bool { return r.Covers[topic] > 0 })
 			for i := 0; explained && i < len(other.Alarms); i++ {
@@ -202,12 +197,13 @@ func (t *Tracker[T]) Reopen(x *Incident[T], a *Alarm[T], id string, now time.Tim
 	x.setOpen(a, true, now)
 }
 
-// ForgetEnded drops the announced incidents that have ended or expired.
+// ForgetEnded drops the announced incidents that have ended.
 func (t *Tracker[T]) ForgetEnded(now time.Time) {
-	t.forget(func(x *Incident[T]) bool { return x.Announced && (x.Ended(now) || x.Expired(now)) })
+	t.Forget(func(x *Incident[T]) bool { return x.Announced && x.Ended(now) })
 }
 
-func (t *Tracker[T]) forget(drop func(*Incident[T]) bool) {
+// Forget drops the incidents for which drop returns true.
+func (t *Tracker[T]) Forget(drop func(*Incident[T]) bool) {
 	gone := make(map[*Incident[T]]bool)
 	t.all = slices.DeleteFunc(t.all, func(x *Incident[T]) bool {
 		if drop(x) {
