@@ -96,6 +96,12 @@ func (r *runs) noteSinceAlarm(o *Observation, open bool) {
 // slow reports whether the series has an open episode of long runs.
 func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
+// isCoveredByWindowAlarm reports whether the only open alarm about durations is a window's, and already describes such a run.
+// In an infrequent series that alarm can last for months, so it does not cover a run that is far longer still.
+func (s *series) isCoveredByWindowAlarm(took time.Duration) bool {
+	return s.deviating() && !s.slow() && (!s.isInfrequent() || took/escalation < s.median || took <= s.runs.limit)
+}
+
 // run handles the duration of a run. If stated is true, the event carried the duration. Otherwise it is the time since
 // the previous step of the case. It returns false if the duration must not count, because it is another line of one order.
 func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
@@ -117,8 +123,9 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 		a.adoptDurations(s, o.At)
 	}
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
-	if s.deviating() && !r.isOpen() {
-		return // an alarm about these durations is already open, so neither report nor learn this run
+	if s.isCoveredByWindowAlarm(o.Latency) {
+		r.streak = slowRuns{}
+		return // neither report nor learn this run
 	}
 	if r.left--; r.left < 0 && !r.slowed {
 		n := r.took.Continued()

@@ -246,3 +246,26 @@ func TestLateDeliveriesDoNotHideASpeedup(t *testing.T) {
 		t.Errorf("%+v", ends)
 	}
 }
+
+func TestAWindowAlarmDoesNotHideAFarWorseSlowdown(t *testing.T) {
+	for name, changed := range map[string][]int{"slower": {24, 28, 26, 29, 27}, "faster": {1, 2, 1, 3, 2}} {
+		for later := range 20 { // every position in the window that would adopt the change
+			w := newWeeklySupplier()
+			w.deliver(slices.Repeat(usualLeadTimes, 30)...)
+			s, _ := w.series.Peek(seriesOf("supplier:a", "delivered"))
+			for i := 0; i < 100 && !s.deviating(); i++ {
+				w.deliver(changed[i%5])
+			}
+			if found := w.deliver(slices.Repeat(changed, 4)[:later]...); len(found) > 0 || !s.deviating() {
+				t.Fatalf("%s, after %d: no window alarm, or %+v", name, later, found)
+			}
+			if found := w.deliver(slices.Repeat([]int{120, 135, 110}, 5)...); len(found) != 1 || !s.slow() {
+				t.Errorf("%s, after %d: open %v, %+v", name, later, s.slow(), found)
+			}
+			w.deliver(slices.Repeat(usualLeadTimes, 5)...)
+			if ends := w.Ended(); w.open > 0 || slices.ContainsFunc(ends, func(e Ended) bool { return e.How != EndedNormal }) {
+				t.Errorf("%s, after %d: %d open after the recovery, %+v", name, later, w.open, ends)
+			}
+		}
+	}
+}

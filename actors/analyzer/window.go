@@ -40,6 +40,7 @@ type series struct {
 	opened  time.Time     // when the open deviation was raised; zero if none
 	channel string        // the channel of that deviation
 	from    time.Time     // start of that deviation's first window
+	median  time.Duration // median of that window
 	clean   int           // consecutive normal windows since then
 	withRun bool          // the deviation confirms the open alarm about slow runs, and ends with it
 	span    time.Duration // minimum window duration; 0 means Config.MinSpan
@@ -220,7 +221,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit && !slightlyFaster(&r) && !s.waitsLess(&r) {
 		s.opened, s.channel, s.from, s.clean, s.pending = at, r.Channel, w.from, 0, nil
-		s.withRun = byRuns && s.slow() && s.runs.faulty >= leastSlowRuns
+		s.median, s.withRun = r.Is.P50, byRuns && s.slow() && s.runs.faulty >= leastSlowRuns
 		a.open++
 		a.report(s, &w, &r, p, limit)
 		return
@@ -281,6 +282,9 @@ func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
 // endOldDeviation adopts a deviation that has lasted for Config.Adopt. In an infrequent series, where three normal windows
 // take too long, one is enough to end it as normal instead. r is zero if the window w was not tested.
 func (a *Analyzer) endOldDeviation(s *series, w *window, r *detect.Result, at time.Time) {
+	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.recovered) {
+		return // slow runs that are new or over must not be adopted with it
+	}
 	if s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 {
 		a.windowEnded(s, at, EndedNormal)
 		s.lastP = 0
