@@ -214,6 +214,13 @@ func TestTheAlarmOfAFailingWorkerQuotesTheError(t *testing.T) {
 	l.must(nil, l.submit(entropy.Submission{Spec: entropy.JobSpec{Command: []string{"sh", "-c", script}}, Array: &entropy.ArraySpec{Last: 29}}))
 	l.expect("worker bad is failing", "exited with code 127", "no 42nd library")
 	l.journalLacks("42nd")
+
+	// A stop saves the incident, without the job's output or the target's address.
+	l.stop()
+	saved, err := os.ReadFile(filepath.Join(l.cfg.DataDir, "incidents.json"))
+	if text := string(saved); !strings.Contains(text, "worker bad was failing") || strings.Contains(text, "42nd") || strings.Contains(text, hookPath) {
+		t.Errorf("saved %s: %v", saved, err)
+	}
 }
 
 func TestAFrozenTargetDelaysNoOther(t *testing.T) {

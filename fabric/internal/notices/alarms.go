@@ -78,6 +78,9 @@ func (n *Notifier) sendStatus(ctx context.Context, status *entropy.Status, now t
 			key += n.faults[key]
 		}
 		if a.Kind == alarms.Failover {
+			if n.faults[key] = a.Text; n.readyAt.IsZero() && lasting[key] == "" {
+				continue // the pair may be forming, so wait for the next poll
+			}
 			key += fmt.Sprint(n.readyAt.UnixMilli())
 		}
 		m := &alarm{kind: "status", text: "Alarm: " + alarms.Line(a), cause: day + "\x00" + key, former: day + alarms.TextKey(a)}
@@ -160,6 +163,8 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-n.announced:
+			continue
 		case <-ticker.C:
 		}
 		now := time.Now()

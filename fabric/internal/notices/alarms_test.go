@@ -152,6 +152,14 @@ func TestEachLossOfTheStandbyIsSent(t *testing.T) {
 	}
 }
 
+func TestAPairThatIsFormingSendsNothing(t *testing.T) {
+	n, o := alarmNotifier()
+	poll(t, n, noon, alarms.New(alarms.Failover, "", "the witness does not answer"))
+	if poll(t, n, noon.Add(pollInterval)); len(o.args) > 0 {
+		t.Errorf("sent %q", o.args)
+	}
+}
+
 func TestALastingOutageIsSentWithoutTheJournal(t *testing.T) {
 	var calls atomic.Int32
 	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/presence"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // maxListed limits how many alarms a message about an incident lists in addition to the first one.
@@ -139,6 +140,9 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 					return err
 				}
 				x.Announced, x.Sent = true, n.sent(ctx, name, x.Alarms[0].Value.cause) // not if the target is at its limit
+				if x.Sent {
+					retry.Wake(n.announced)
+				}
 			}
 			if err := n.remind(ctx, name, x, now); err != nil {
 				return err
@@ -154,7 +158,7 @@ func (n *Notifier) sendIncidents(ctx context.Context, now time.Time) error {
 
 // sendEnd sends the message about an incident that has ended, if the target was told of its beginning.
 func (n *Notifier) sendEnd(ctx context.Context, target string, x *incident.Incident[*alarm], now time.Time) error {
-	if !x.Quiet() || n.settleJob(ctx, target, x) || !x.Ended(now) || !x.Sent {
+	if !x.Quiet() || n.settleJob(ctx, target, x) || !x.Ended(now) || !x.Sent && !n.sent(ctx, target, x.Alarms[0].Value.cause) {
 		return nil
 	}
 	if end := resolution(x); end != nil {
@@ -246,6 +250,11 @@ func subjects(x *incident.Incident[*alarm], keep func(*incident.Alarm[*alarm]) b
 	return human.Some(slices.Sorted(maps.Keys(all)), maxListed)
 }
 
+// endsAlike reports whether two alarms are about one fault, and have the same outcome.
+func endsAlike(a, b *incident.Alarm[*alarm]) bool {
+	return a.Fault != "" && a.Fault == b.Fault && a.Outcome == b.Outcome
+}
+
 // resolution returns the message about the end of an incident, or nil if all its alarms were one-off events, which have
 // no end to report. The message lists each distinct outcome, because the target was notified only of the first alarm.
 func resolution(x *incident.Incident[*alarm]) *alarm {
@@ -266,7 +275,7 @@ func resolution(x *incident.Incident[*alarm]) *alarm {
 		}
 		if len(tenants) > 1 {
 			text = "[" + a.Value.tenant + "] " + text
-		} else if a.Value.subject != m.subject {
+		} else if a.Value.subject != m.subject && !endsAlike(a, x.Alarms[0]) {
 			text = "[" + a.Value.subject + "] " + text
 		}
 		if !slices.Contains(outcomes, text) {

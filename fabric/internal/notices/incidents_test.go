@@ -322,7 +322,7 @@ func TestAWindowAlarmJoinsTheOpenAlarmAboutSlowRuns(t *testing.T) {
 		l.passDays(50)
 		l.happen(ended(runs, "normal"), ended(window, "normal"))
 		l.pass(time.Hour)
-		l.want(`Alarm.*\(run\)`, `Resolved.*\(run\).*\(location\)`)
+		l.want(`Alarm.*\(run\)`, `Resolved.*\(run\): it is back to normal"`)
 	}
 }
 

@@ -78,13 +78,14 @@ type Notifier struct {
 
 	resave  time.Time                   // when to save the progress once more, so that a restart rescans no job; owned by Run
 	readyAt time.Time                   // when a failover was last seen to be ready; owned by pollAlarms
-	faults  map[string]string           // first reason given for each open worker or GPU fault, by alarm key; owned by pollAlarms
+	faults  map[string]string           // a reason for each open fault of a worker, a GPU or the pair, by alarm key; owned by pollAlarms
 	missing []string                    // the texts of the missing workers' alarms, as of the latest new one
 	lost    map[string]entropy.WorkerID // the lost workers, by alarm; owned by pollAlarms
 	muted   map[entropy.WorkerID]bool   // the lost workers whose alarms wait for the end of a mute
 
-	savedRow uint64            // the ledger row of the incidents that were loaded at the start, or 0
-	savedSum [sha256.Size]byte // checksum of the incidents that were last saved; owned by pollAlarms
+	announced chan struct{}     // makes pollAlarms save at once, before a correction can remove the new alarm from the ledger
+	savedRow  uint64            // the ledger row of the incidents that were loaded at the start, or 0
+	savedSum  [sha256.Size]byte // checksum of the incidents that were last saved; owned by pollAlarms
 
 	mu    sync.Mutex
 	due   map[dueReport]bool
@@ -110,7 +111,7 @@ func Open(j *journal.Journal, settings *notify.Config, file string) (n *Notifier
 }
 
 func newNotifier(targets map[string]notify.Target) *Notifier {
-	n := &Notifier{targets: targets, wake: make(chan struct{}, 1), due: make(map[dueReport]bool),
+	n := &Notifier{targets: targets, wake: make(chan struct{}, 1), announced: make(chan struct{}, 1), due: make(map[dueReport]bool),
 		incidents: make(map[string]*incident.Tracker[*alarm]), recent: make(map[string][]time.Time)}
 	n.mail = &mailboxes{targets: targets, send: n.send, wanted: n.attempting, slots: make(map[string]chan struct{}), waiting: make(map[address][]*letter)}
 	n.failing.byTarget = make(map[string]failure)

@@ -89,8 +89,12 @@ func (n *Notifier) loadIncidents(ctx context.Context) error {
 		return errors.New("they are newer than the ledger")
 	}
 	n.savedRow, n.lost = s.Row, s.Lost
-	for name := range n.incidents {
-		if t := s.Targets[name]; t != nil {
+	for name, t := range s.Targets {
+		switch {
+		case t == nil || len(t.Incidents()) == 0:
+		case n.incidents[name] == nil:
+			n.conf.Logger.Warn("an alarm target was removed or renamed; the ends of its open incidents are not sent", "target", name)
+		default:
 			t.Forget(func(x *incident.Incident[*alarm]) bool { return !n.maySee(name, x) })
 			n.incidents[name] = t
 		}
