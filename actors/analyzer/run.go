@@ -245,7 +245,6 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 	if r.clean++; r.clean < s.runsToRecover(o.At) {
 		return
 	}
-	s.now.recovered = s.now.recovered || r.clean >= cleanWindows
 	a.runEnded(s, o.At, EndedNormal)
 	r.learn(o)
 }

@@ -269,3 +269,22 @@ func TestAWindowAlarmDoesNotHideAFarWorseSlowdown(t *testing.T) {
 		}
 	}
 }
+
+func TestNoAlarmOutlastsARelapsingSlowdown(t *testing.T) {
+	for name, slow := range map[string]string{"pairs": "xx...xx..xx", "weekends": "xx.....xx.....xx", "relapse": "xxxxxxxxxx....xxx", "straggler": "xxxxxxxxxx....x"} {
+		for seed := range 40 {
+			a, r := New(Config{}), rand.New(rand.NewPCG(uint64(seed), 4))
+			var all []Observation
+			for i, night := range strings.Repeat(".", 200+seed) + slow + strings.Repeat(".", 21) {
+				took := time.Duration(float64(time.Hour) * math.Exp(0.1*r.NormFloat64()))
+				if night == 'x' {
+					took *= 4
+				}
+				all = append(all, Observation{Entity: "backup:a", Step: "done", At: time.Date(2024, 1, 1+i, 3, 0, 0, 0, time.UTC), Timed: true, Latency: took})
+			}
+			if found := alarms(feed(a, all)); len(found) == 0 || a.open > 0 {
+				t.Errorf("%s, seed %d: %d alarms, %d still open", name, seed, len(found), a.open)
+			}
+		}
+	}
+}

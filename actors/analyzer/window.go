@@ -72,13 +72,12 @@ type series struct {
 
 // window is a batch of consecutive observations that are tested together.
 type window struct {
-	from, to  time.Time
-	cells     []cell
-	n         int
-	cases     [3]string // example cases, from its slowest observations
-	slowest   [3]uint8
-	tainted   bool // it overlaps an alarm about slow runs, so it must not be learned as normal
-	recovered bool // several usual runs in it have ended such an alarm
+	from, to time.Time
+	cells    []cell
+	n        int
+	cases    [3]string // example cases, from its slowest observations
+	slowest  [3]uint8
+	tainted  bool // it overlaps an alarm about slow runs, so it must not be learned as normal
 }
 
 // cell counts the observations that fall in one duration bucket and one hour of the week.
@@ -201,7 +200,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		return
 	}
 	byRuns := s.isInfrequent() && r.Ratio > muchFaster // its windows fill slowly, so its runs tell when a slowdown is over
-	if byRuns && w.recovered && !s.slow() && !s.deviating() {
+	if byRuns && w.tainted && !s.slow() && !s.deviating() {
 		s.lastP, s.pending = max(r.P, normalWindow), nil // it only adds some evidence to the next window
 		return
 	}
@@ -221,7 +220,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit && !slightlyFaster(&r) && !s.waitsLess(&r) {
 		s.opened, s.channel, s.from, s.clean, s.pending = at, r.Channel, w.from, 0, nil
-		s.median, s.withRun = r.Is.P50, byRuns && s.slow() && s.runs.faulty >= leastSlowRuns
+		s.median, s.withRun = r.Is.P50, byRuns && s.slow()
 		a.open++
 		a.report(s, &w, &r, p, limit)
 		return
@@ -282,7 +281,7 @@ func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
 // endOldDeviation adopts a deviation that has lasted for Config.Adopt. In an infrequent series, where three normal windows
 // take too long, one is enough to end it as normal instead. r is zero if the window w was not tested.
 func (a *Analyzer) endOldDeviation(s *series, w *window, r *detect.Result, at time.Time) {
-	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.recovered) {
+	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.tainted && r.Ratio > muchFaster) {
 		return // slow runs that are new or over must not be adopted with it
 	}
 	if s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 {
