@@ -242,7 +242,7 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		}
 		return
 	}
-	if r.clean++; r.clean < s.runsToRecover(o.At) {
+	if r.clean++; r.clean < r.runsToRecover(o.At) {
 		return
 	}
 	a.runEnded(s, o.At, EndedNormal)
@@ -250,10 +250,8 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 }
 
 // runsToRecover returns the number of usual runs in a row that end the open episode.
-func (s *series) runsToRecover(at time.Time) int {
-	switch r := s.runs; {
-	case s.withRun && !r.isBackAtMedian():
-		return 2 * slowdownRecovery
+func (r *runs) runsToRecover(at time.Time) int {
+	switch {
 	case r.isIntermittent():
 		return slowdownRecovery
 	case r.took.PerDay(at) <= rareRuns:

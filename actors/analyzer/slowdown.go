@@ -194,9 +194,3 @@ func (r *runs) isIntermittent() bool {
 	relapse := slices.ContainsFunc(latest, func(x loggedRun) bool { return x.beforeGap })
 	return len(r.log) > 0 && (r.faulty > 1 || relapse) && r.took.Quantile(0.5) >= oneDay
 }
-
-// isBackAtMedian reports whether the median of the runs since the last long one is at most 10% above the usual median.
-func (r *runs) isBackAtMedian() bool {
-	latest := r.log[max(0, len(r.log)-r.clean):].longestFirst()
-	return len(latest) == 0 || float64(latest[len(latest)/2]) <= 1.1*float64(r.took.Quantile(0.5))
-}

@@ -78,6 +78,7 @@ type window struct {
 	cases    [3]string // example cases, from its slowest observations
 	slowest  [3]uint8
 	tainted  bool // it overlaps an alarm about slow runs, so it must not be learned as normal
+	slowdown bool // such an alarm was about more than one run
 }
 
 // cell counts the observations that fall in one duration bucket and one hour of the week.
@@ -165,6 +166,7 @@ func (a *Analyzer) observe(s *series, at time.Time, bucket int, id string) {
 		a.close(s, at)
 	}
 	s.now.add(at, bucket, id)
+	s.now.slowdown = s.now.slowdown || s.slow() && s.runs.faulty > 1
 	if s.now.n >= a.config.Window && s.now.to.Sub(s.now.from) >= max(a.config.MinSpan, s.span) {
 		a.close(s, at)
 	}
@@ -199,8 +201,8 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		}
 		return
 	}
-	byRuns := s.isInfrequent() && r.Ratio > muchFaster // its windows fill slowly, so its runs tell when a slowdown is over
-	if byRuns && w.tainted && !s.slow() && !s.deviating() {
+	byRuns := s.isInfrequent() && w.slowdown && r.Ratio > muchFaster // its windows fill slowly, so its runs tell when a slowdown is over
+	if byRuns && !s.slow() && !s.deviating() {
 		s.lastP, s.pending = max(r.P, normalWindow), nil // it only adds some evidence to the next window
 		return
 	}
@@ -220,7 +222,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit && !slightlyFaster(&r) && !s.waitsLess(&r) {
 		s.opened, s.channel, s.from, s.clean, s.pending = at, r.Channel, w.from, 0, nil
-		s.median, s.withRun = r.Is.P50, byRuns && s.slow()
+		s.median, s.withRun = r.Is.P50, byRuns
 		a.open++
 		a.report(s, &w, &r, p, limit)
 		return
@@ -281,7 +283,7 @@ func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
 // endOldDeviation adopts a deviation that has lasted for Config.Adopt. In an infrequent series, where three normal windows
 // take too long, one is enough to end it as normal instead. r is zero if the window w was not tested.
 func (a *Analyzer) endOldDeviation(s *series, w *window, r *detect.Result, at time.Time) {
-	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.tainted && r.Ratio > muchFaster) {
+	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.slowdown && r.Ratio > muchFaster) {
 		return // slow runs that are new or over must not be adopted with it
 	}
 	if s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 {

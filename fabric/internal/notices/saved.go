@@ -41,7 +41,8 @@ type savedAlarm struct {
 
 // MarshalJSON encodes the alarm as a savedAlarm.
 func (a *alarm) MarshalJSON() ([]byte, error) {
-	return json.Marshal(savedAlarm{Kind: a.kind, Cause: a.cause, Former: a.former, Tenant: a.tenant, Text: a.text, Subject: a.subject, Fields: a.fields, Began: a.began})
+	return json.Marshal(savedAlarm{Kind: a.kind, Cause: a.cause, Former: a.former, Tenant: a.tenant,
+		Text: a.text, Subject: a.subject, Fields: a.fields, Began: a.began})
 }
 
 // UnmarshalJSON decodes a savedAlarm.
