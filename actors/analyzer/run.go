@@ -203,6 +203,7 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 	r.past.setAside(o.At, float64(o.Latency))
 	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, what+s.usualWords())
 	r.faulty, r.streak = n, slowRuns{}
+	r.noteRelapse(s.resolution())
 }
 
 // conclusive reports whether a streak of slow runs is beyond doubt. That takes three runs, one of which is twice as far

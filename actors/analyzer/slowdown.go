@@ -108,6 +108,12 @@ type slowdown struct {
 	p                float64
 }
 
+// leastLimit returns the limit above which a run takes over a quarter longer than the median.
+// It subtracts the resolution, which testRun allows for.
+func leastLimit(median, resolution time.Duration) time.Duration {
+	return (median + median/4).Truncate(resolution) - resolution
+}
+
 // compareRuns finds the threshold above which the recent runs are most overrepresented. The first and the last of them must
 // reach it, and at most a tenth of the earlier ones. Durations that differ by resolution or less count as equal.
 func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
@@ -129,7 +135,7 @@ func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
 			continue
 		}
 		if p := fisher.Exact(i+1, len(recent), slowBefore, n); p < best.p {
-			best.limit = max(1, old[slowBefore], (median+median/4).Truncate(resolution)-resolution)
+			best.limit = max(1, old[slowBefore], leastLimit(median, resolution))
 			best.least, best.slow, best.slowBefore, best.p = took, i+1, slowBefore, p
 		}
 	}
@@ -184,13 +190,16 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	return true
 }
 
+// noteRelapse makes a new episode a slowdown if it began within slowdownRecovery runs of the previous one's end.
+func (r *runs) noteRelapse(resolution time.Duration) {
+	since := slices.IndexFunc(r.log, func(x loggedRun) bool { return x.time().After(r.ended) })
+	if !r.ended.IsZero() && since >= 0 && len(r.log)-since-r.faulty < slowdownRecovery {
+		r.slowed, r.limit = true, max(r.limit, leastLimit(r.took.Quantile(0.5), resolution))
+	}
+}
+
 // isIntermittent reports whether usual runs must be expected during the open episode. That holds for a slowdown, and for lead
 // times (durations of days), whose quick orders overtake the slow ones, unless the alarm is about one isolated run.
 func (r *runs) isIntermittent() bool {
-	if r.slowed {
-		return true
-	}
-	latest := r.log[max(0, len(r.log)-r.clean-r.faulty-slowdownRecovery):]
-	relapse := slices.ContainsFunc(latest, func(x loggedRun) bool { return x.beforeGap })
-	return len(r.log) > 0 && (r.faulty > 1 || relapse) && r.took.Quantile(0.5) >= oneDay
+	return r.slowed || len(r.log) > 0 && r.faulty > 1 && r.took.Quantile(0.5) >= oneDay
 }

@@ -201,7 +201,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		}
 		return
 	}
-	byRuns := s.isInfrequent() && w.slowdown && r.Ratio > muchFaster // its windows fill slowly, so its runs tell when a slowdown is over
+	byRuns := s.isExplainedByRuns(&w, &r)
 	if byRuns && !s.slow() && !s.deviating() {
 		s.lastP, s.pending = max(r.P, normalWindow), nil // it only adds some evidence to the next window
 		return
@@ -235,6 +235,12 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		s.remember(s.summary)
 	}
 	s.pending, s.summary = &w, r.Summary
+}
+
+// isExplainedByRuns reports whether a window of an infrequent series shows a slowdown that its runs have reported.
+// Such windows fill slowly, so the runs tell when the slowdown is over.
+func (s *series) isExplainedByRuns(w *window, r *detect.Result) bool {
+	return s.isInfrequent() && w.slowdown && r.Ratio > muchFaster
 }
 
 // muchFaster is the ratio of medians at which shorter durations need an alarm.
@@ -283,7 +289,7 @@ func (a *Analyzer) continued(s *series, r *detect.Result, at time.Time) {
 // endOldDeviation adopts a deviation that has lasted for Config.Adopt. In an infrequent series, where three normal windows
 // take too long, one is enough to end it as normal instead. r is zero if the window w was not tested.
 func (a *Analyzer) endOldDeviation(s *series, w *window, r *detect.Result, at time.Time) {
-	if s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0 || w.slowdown && r.Ratio > muchFaster) {
+	if s.isExplainedByRuns(w, r) || s.isInfrequent() && (s.slow() || len(s.runs.streak.took) > 0) {
 		return // slow runs that are new or over must not be adopted with it
 	}
 	if s.isInfrequent() && r.P > normalWindow && math.Abs(r.Ratio-1) < 0.1 {
