@@ -85,6 +85,7 @@ type Notifier struct {
 
 	announced chan struct{}     // makes pollAlarms save at once, before a correction can remove the new alarm from the ledger
 	savedRow  uint64            // the ledger row of the incidents that were loaded at the start, or 0
+	partial   bool              // the incidents were not fully restored, so their file is kept for the next start
 	savedSum  [sha256.Size]byte // checksum of the incidents that were last saved; owned by pollAlarms
 
 	mu    sync.Mutex
@@ -225,7 +226,7 @@ func (n *Notifier) Run(ctx context.Context) {
 			if err := n.restoreIncidents(ctx, time.Now()); ctx.Err() != nil {
 				return // incidents that are partly restored must not be saved
 			} else if err != nil {
-				n.conf.Logger.Warn("cannot read the open incidents; their ends are not sent", "error", err)
+				n.conf.Logger.Warn("cannot read all open incidents; their ends are not sent until the control plane restarts", "error", err)
 			}
 			all.Go(func() { n.pollAlarms(ctx) })
 			n.followAlarms(ctx)

@@ -11,7 +11,8 @@ import (
 const rebuildAge = 30 * 24 * time.Hour
 
 // restoreIncidents replays the alarms that an earlier process handled after it last saved the incidents.
-func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) error {
+func (n *Notifier) restoreIncidents(ctx context.Context, now time.Time) (err error) {
+	defer func() { n.partial = err != nil }()
 	handled, err := n.conf.Ledger.Cursor(ctx, cursor)
 	if err != nil {
 		return err

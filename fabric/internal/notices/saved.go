@@ -55,6 +55,9 @@ func (a *alarm) UnmarshalJSON(data []byte) error {
 
 // saveIncidents writes the incidents to their file if they have changed.
 func (n *Notifier) saveIncidents(ctx context.Context) error {
+	if n.partial {
+		return nil
+	}
 	row, err := n.conf.Ledger.Cursor(ctx, cursor) // read first, so that it is not ahead of the incidents
 	if err != nil {
 		return err

@@ -1,7 +1,9 @@
 package notices
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"os"
 	"testing"
 	"time"
@@ -46,6 +48,31 @@ func TestIncidentsAreRebuiltWithoutAUsableFile(t *testing.T) {
 		l.pass(time.Hour)
 		l.want("Alarm", "Resolved")
 	}
+}
+
+type unreadableLedger struct{ Ledger }
+
+func (unreadableLedger) Events(context.Context, entropy.LedgerFilter) (entropy.LedgerPage, error) {
+	return entropy.LedgerPage{}, io.ErrUnexpectedEOF
+}
+
+func TestAnIncidentSurvivesAStartThatCannotReadTheLedger(t *testing.T) {
+	l, e := newTimeline(t, false), external("supplier:a", "run", "1")
+	l.happen(e)
+	conf := l.n.conf
+	l.n = newNotifier(l.n.targets)
+	l.n.conf = conf
+	l.n.conf.Ledger = unreadableLedger{l}
+	if l.n.restoreIncidents(t.Context(), l.now) == nil {
+		t.Fatal("no error")
+	}
+	l.happen(ended(e, "normal"))
+	l.pass(time.Hour)
+	l.save()
+	l.n.conf = conf
+	l.restart()
+	l.pass(time.Hour)
+	l.want("Alarm", "Resolved")
 }
 
 func TestSavedIncidentsFollowTheTargetsSettings(t *testing.T) {
