@@ -52,19 +52,27 @@ func (a *Analyzer) adoptDurations(s *series, at time.Time) {
 	if !s.deviating() && !s.slow() {
 		return
 	}
-	var since *baseline.Gaps
-	if s.runs != nil {
-		since = s.runs.sinceAlarm
-	}
+	next := s.adoptedRuns()
 	if s.deviating() || s.runs.faulty > 2 {
 		a.adopt(s, at)
 	} else { // so few runs do not change a window, which keeps its baseline
 		a.runEnded(s, at, EndedAdopted)
-		*s.runs = runs{}
 	}
-	if since != nil {
-		s.runs.took = *since
+	if s.runs != nil {
+		*s.runs = next
 	}
+}
+
+// adoptedRuns returns what a series knows about its runs once its open alarms about durations are adopted.
+func (s *series) adoptedRuns() runs {
+	if s.runs == nil || s.runs.sinceAlarm == nil {
+		return runs{}
+	}
+	from := s.from
+	if s.slow() {
+		from = s.runs.from
+	}
+	return runs{took: *s.runs.sinceAlarm, log: s.runs.log.adoptedSince(from)}
 }
 
 // adoptStreaks ends a series' open episodes of consecutive faults, and resets their statistics so that they are relearned.

@@ -18,7 +18,7 @@ const Run = "run"
 type runs struct {
 	episode
 
-	began  time.Time // time of the first run
+	began  time.Time // time of the first run; zero after an adoption
 	took   baseline.Gaps
 	limit  time.Duration // shorter runs are not tested
 	left   int           // runs until limit is recomputed

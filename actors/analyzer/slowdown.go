@@ -29,12 +29,13 @@ const (
 )
 
 // runLog holds the latest runs of a series, oldest first. Those of an alarm or a mute are dropped when it ends.
+// If the alarm is adopted, the earlier runs are dropped instead.
 type runLog []loggedRun
 
 type loggedRun struct {
-	took      time.Duration
-	at        uint32 // Unix time
-	beforeGap bool   // the runs that followed it were dropped
+	took    time.Duration
+	at      uint32 // Unix time
+	settled bool   // a slowdown can only begin after it
 }
 
 func (r loggedRun) time() time.Time { return time.Unix(int64(r.at), 0) }
@@ -60,8 +61,20 @@ func (l runLog) isSparse() bool {
 // dropSince removes the runs from the given time on.
 func (l *runLog) dropSince(from time.Time) {
 	*l = slices.DeleteFunc(*l, func(r loggedRun) bool { return int64(r.at) >= from.Unix() })
-	if n := len(*l); n > 0 {
-		(*l)[n-1].beforeGap = true
+	l.settle()
+}
+
+// adoptedSince returns a new log of the runs from the given time on.
+func (l runLog) adoptedSince(from time.Time) runLog {
+	kept := slices.DeleteFunc(slices.Clone(l), func(r loggedRun) bool { return int64(r.at) < from.Unix() })
+	kept.settle()
+	return kept
+}
+
+// settle keeps the runs that are logged so far out of later slowdowns.
+func (l runLog) settle() {
+	if len(l) > 0 {
+		l[len(l)-1].settled = true
 	}
 }
 
@@ -116,11 +129,12 @@ func leastLimit(median, resolution time.Duration) time.Duration {
 
 // compareRuns finds the threshold above which the recent runs are most overrepresented. The first and the last of them must
 // reach it, and at most a tenth of the earlier ones. Durations that differ by resolution or less count as equal.
-func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
+// began is the start of the series.
+func compareRuns(earlier, recent runLog, began time.Time, resolution time.Duration) slowdown {
 	best := slowdown{earlier: earlier, recent: recent, p: 1}
 	old, span := earlier.longestFirst(), recent[0].time().Sub(earlier[0].time())
 	n, median := len(old), old[len(old)/2]
-	if span < max(earlierSpan, 3*old[n/10]) { // at the start of a series, only the short runs have ended
+	if span < earlierSpan || recent[0].time().Sub(began) < 3*old[n/10] { // at the start of a series, only the short runs have ended
 		return best
 	}
 	slowBefore := 0
@@ -143,13 +157,13 @@ func compareRuns(earlier, recent runLog, resolution time.Duration) slowdown {
 }
 
 // likeliestSlowdown tries each recent run among the longest third as the start of a slowdown.
-func (l runLog) likeliestSlowdown(resolution time.Duration) slowdown {
+func (l runLog) likeliestSlowdown(began time.Time, resolution time.Duration) slowdown {
 	best, floor := slowdown{p: 1}, l.longestFirst()[len(l)/3]
-	for start := len(l) - 1; start >= max(baseline.Young, len(l)-recentRuns) && !l[start].beforeGap; start-- {
+	for start := len(l) - 1; start >= max(baseline.Young, len(l)-recentRuns) && !l[start].settled; start-- {
 		if len(l)-start < leastSlowRuns || min(l[start].took, l[len(l)-1].took) <= floor {
 			continue
 		}
-		if x := compareRuns(l[:start], l[start:], resolution); x.p < best.p {
+		if x := compareRuns(l[:start], l[start:], began, resolution); x.p < best.p {
 			best = x
 		}
 	}
@@ -174,7 +188,7 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	if len(r.log) <= baseline.Young {
 		return false
 	}
-	x, limit := r.log.likeliestSlowdown(s.resolution()), a.chanceAt(r.took.PerDay(o.At))
+	x, limit := r.log.likeliestSlowdown(r.began, s.resolution()), a.chanceAt(r.took.PerDay(o.At))
 	if slowdownTrials*x.p > limit {
 		return false
 	}

@@ -114,6 +114,20 @@ func TestAVerySlowDeliveryAfterAnAutomaticAdoption(t *testing.T) {
 	}
 }
 
+func TestASecondSlowdownAfterAnAdoption(t *testing.T) {
+	adopted := []int{60, 200, 90, 250, 120, 70, 160, 110}
+	for want, then := range [][]int{slices.Repeat(adopted, 10), {300, 340, 280, 150, 330, 290, 310, 320, 300, 350}} {
+		w := newWeeklySupplier()
+		w.deliver(slices.Repeat(usualLeadTimes, 8)...)
+		if found := w.deliver(slices.Repeat(adopted, 3)...); len(found) == 0 || w.open != 0 {
+			t.Fatalf("the first slowdown: %d open, %+v", w.open, found)
+		}
+		if found := w.deliver(then...); len(found) != want {
+			t.Errorf("got %+v, want %d alarms", found, want)
+		}
+	}
+}
+
 func TestOrderLinesAreOneDelivery(t *testing.T) {
 	w := newWeeklySupplier()
 	w.lines = 4
