@@ -27,8 +27,9 @@ type runs struct {
 	past   history       // tells regular long runs from incidents
 	worst  time.Duration // longest duration at the time of the last alarm
 	log    runLog        // nil if the series is busy
-	slowed bool          // the open episode is a slowdown, which has set limit
+	slowed bool          // the open episode is a slowdown or a relapse, which has set limit
 
+	relapse    *runRelapse    // nil unless the open episode is one
 	sinceAlarm *baseline.Gaps // the runs since an open alarm about durations, which may be adopted; otherwise nil
 }
 
@@ -46,6 +47,8 @@ const (
 	// rareRuns is the highest rate, in runs per day, at which a series counts as infrequent. The windows of such a
 	// series fill too slowly to detect a change promptly.
 	rareRuns = 12
+	// longQuantile is the quantile above which a run is long.
+	longQuantile = 0.95
 	// maxStreak limits the number of runs in a slowRuns.
 	maxStreak = 16
 	// fewRuns is the minimum number of earlier runs needed to test a run.
@@ -131,7 +134,7 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 		n := r.took.Continued()
 		r.left, r.limit = int(n/50), 0
 		if n >= fewRuns {
-			r.limit = r.took.Quantile(0.95)
+			r.limit = r.took.Quantile(longQuantile)
 		}
 	}
 	// When jobs start together, the short ones finish first, so a new series has seen only short runs. A run therefore
@@ -140,6 +143,8 @@ func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	step := s.resolution()
 	switch long := r.limit > 0 && o.Latency.Round(step)-step > r.limit.Round(step) && !unknowable; {
 	case repeated && r.isOpen():
+	case r.relapse != nil:
+		a.followRelapse(o, s, long)
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case stated && !repeated && a.testSlowdown(o, s):
@@ -271,5 +276,5 @@ func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
 		a.windowEnded(s, at, how)
 		s.lastP = 0
 	}
-	r.long.length, r.left, r.slowed = 0, 0, false
+	r.long.length, r.left, r.slowed, r.relapse = 0, 0, false, nil
 }

@@ -204,14 +204,6 @@ func (a *Analyzer) testSlowdown(o *Observation, s *series) bool {
 	return true
 }
 
-// noteRelapse makes a new episode a slowdown if it began within slowdownRecovery runs of the previous one's end.
-func (r *runs) noteRelapse(resolution time.Duration) {
-	since := slices.IndexFunc(r.log, func(x loggedRun) bool { return x.time().After(r.ended) })
-	if !r.ended.IsZero() && since >= 0 && len(r.log)-since-r.faulty < slowdownRecovery {
-		r.slowed, r.limit = true, max(r.limit, leastLimit(r.took.Quantile(0.5), resolution))
-	}
-}
-
 // isIntermittent reports whether usual runs must be expected during the open episode. That holds for a slowdown, and for lead
 // times (durations of days), whose quick orders overtake the slow ones, unless the alarm is about one isolated run.
 func (r *runs) isIntermittent() bool {

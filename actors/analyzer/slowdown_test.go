@@ -313,32 +313,3 @@ func TestSingleSlowRunsDoNotHideAMildSlowdown(t *testing.T) {
 		}
 	}
 }
-
-// However long a relapse lasts, only ten usual runs in a row end it.
-func TestAJobThatIsSlowEveryFewNights(t *testing.T) {
-	const flaky = "x....x..x.........x.x......x...x........x....x"
-	for _, c := range []struct {
-		nights string
-		ends   []string
-		open   bool
-	}{
-		{flaky + ".........", []string{EndedNormal}, true},
-		{flaky + "..........", []string{EndedNormal, EndedNormal}, false},
-		{strings.Repeat(flaky+"..", 6), []string{EndedNormal, EndedAdopted}, false},
-		{"x..........x.", []string{EndedNormal}, true},
-		{"x...........x.", []string{EndedNormal, EndedNormal}, false},
-	} {
-		for seed := range 20 {
-			a, _ := nightly(seed, c.nights)
-			var ends []string
-			for _, e := range a.Ended() {
-				if e.Channel == Run {
-					ends = append(ends, e.How)
-				}
-			}
-			if !slices.Equal(ends, c.ends) || a.open > 0 != c.open {
-				t.Errorf("%s, seed %d: %d open, ended as %v", c.nights, seed, a.open, ends)
-			}
-		}
-	}
-}

@@ -1,0 +1,65 @@
+package analyzer
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// However long a relapse lasts, only ten usual runs in a row end it.
+func TestAJobThatIsSlowEveryFewNights(t *testing.T) {
+	const flaky = "x....x..x.........x.x......x...x........x....x"
+	for _, c := range []struct {
+		nights string
+		ends   []string
+		open   bool
+	}{
+		{flaky + ".........", []string{EndedNormal}, true},
+		{flaky + "..........", []string{EndedNormal, EndedNormal}, false},
+		{strings.Repeat(flaky+"..", 6), []string{EndedNormal, EndedAdopted}, false},
+		{"x..........x.", []string{EndedNormal}, true},
+		{"x...........x.", []string{EndedNormal, EndedNormal}, false},
+	} {
+		for seed := range 20 {
+			a, _ := nightly(seed, c.nights)
+			var ends []string
+			for _, e := range a.Ended() {
+				if e.Channel == Run {
+					ends = append(ends, e.How)
+				}
+			}
+			if !slices.Equal(ends, c.ends) || a.open > 0 != c.open {
+				t.Errorf("%s, seed %d: %d open, ended as %v", c.nights, seed, a.open, ends)
+			}
+		}
+	}
+}
+
+func TestARelapseThatBecomesALastingSlowdown(t *testing.T) {
+	for nights, want := range map[string]int{
+		"x....x......xx..":                                  0,
+		"x....xxxxxxxxxxxx":                                 0,
+		"x....x......xxx":                                   1,
+		"x....x......xxxxxxxxxxxx":                          1,
+		"x....x..xxx..xxx..xxxx":                            1,
+		"x....x..xxx..xxxxxxxxx":                            2,
+		"x....x" + strings.Repeat("..x", 14) + "xxxxxxxxxx": 1, // not adopted yet
+	} {
+		for seed := range 20 {
+			a, found := nightly(seed, nights)
+			found = slices.DeleteFunc(found, func(d Deviation) bool { return d.Repeats == 0 })
+			if len(found) != want || a.open == 0 || want > 0 && !strings.Contains(found[0].Why[0], "and now 3 in a row") {
+				t.Errorf("%s, seed %d: %d open, escalations %+v", nights, seed, a.open, found)
+			}
+		}
+	}
+}
+
+func TestANewWeeklyPeakEndsItsRelapse(t *testing.T) {
+	for seed := range 20 {
+		a, _ := nightly(seed, strings.Repeat("x......", 4))
+		if s, _ := a.series.Peek(seriesOf("backup:a", "done")); s.slow() {
+			t.Errorf("seed %d: still open", seed)
+		}
+	}
+}
