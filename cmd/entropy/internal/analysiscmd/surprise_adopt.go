@@ -39,6 +39,9 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		if slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] && d.Channel == "missing" && d.Bounded }) {
 			a.Notef("another pause raises no alarm until the usual gaps are learned again; for a temporary pause, use surprise mute instead")
 		}
+		if slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] && d.Channel == "run" }) {
+			a.Notef("the runs since the alarm are the new baseline; until it has eight runs, even longer ones join it without an alarm")
+		}
 		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})
 }
