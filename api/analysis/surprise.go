@@ -43,7 +43,7 @@ type DeviationAttrs struct {
 	JSDBits         float64           `json:"jsd_bits"` // Jensen-Shannon divergence from the baseline
 	Why             []string          `json:"why"`
 	Examples        []string          `json:"examples"`          // IDs of example cases
-	Repeats         int               `json:"repeats,omitempty"` // for late and missing: earlier occurrences since the last on-time event
+	Repeats         int               `json:"repeats,omitempty"` // escalations, or for late and missing: earlier occurrences since the last on-time event
 	Expected        *ExpectedGap      `json:"expected,omitempty"`
 	Suggested       []SuggestedAction `json:"suggested"`
 	Model           string            `json:"model"`

@@ -35,14 +35,25 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 		case a == nil || n.applyEnd(name, a, now) || !target.Serves(a.tenant) || a.except == name:
 		case a.repeat && t.Find(&a.rule, now) == nil:
 		case a.rule.ID != "":
-			if a.rule.Lasts || !n.sent(ctx, name, a.cause) {
-				t.Raise(a.rule, a, now)
+			if err := n.raise(ctx, name, a, now); err != nil {
+				return err
 			}
 		case t.Find(&a.rule, now) == nil:
 			if err := n.requestAlarm(ctx, name, a, now); err != nil {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// raise adds an alarm to a target's incidents. If it makes an announced incident worse, the target is told at once.
+func (n *Notifier) raise(ctx context.Context, target string, a *alarm, now time.Time) error {
+	if !a.rule.Lasts && n.sent(ctx, target, a.cause) {
+		return nil
+	}
+	if x := n.incidents[target].Raise(a.rule, a, now); x.Announced && a.worse != nil && !a.repeat && x.Alarms[0].Value.text != a.text {
+		return n.requestAlarm(ctx, target, a.worse, now)
 	}
 	return nil
 }

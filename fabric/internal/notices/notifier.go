@@ -226,7 +226,7 @@ func (n *Notifier) Run(ctx context.Context) {
 			if err := n.restoreIncidents(ctx, time.Now()); ctx.Err() != nil {
 				return // incidents that are partly restored must not be saved
 			} else if err != nil {
-				n.conf.Logger.Warn("cannot read all open incidents; their ends are not sent until the control plane restarts", "error", err)
+				n.conf.Logger.Warn("cannot read all open incidents; until the control plane restarts, some ends are not sent and no incident is saved", "error", err)
 			}
 			all.Go(func() { n.pollAlarms(ctx) })
 			n.followAlarms(ctx)
