@@ -11,7 +11,7 @@ import (
 
 // DeviationGroup is a set of deviations that appear to share a cause. The embedded Deviation represents the group. It
 // is the most surprising member, unless another entity's is still open, or another member explains that one,
-// as a schedule change explains a missed run.
+// as a schedule change explains a missed run. An open deviation of long runs or unusual numbers stands for its earlier ones.
 type DeviationGroup struct {
 	Deviation
 	Count    int       `json:"count"`
@@ -115,28 +115,44 @@ type groupEntity struct {
 	entity string
 }
 
+// groupFault identifies a deviation and its repeats within a group.
+type groupFault struct {
+	groupEntity
+	step, channel string
+}
+
+func faultOf(root int, d *Deviation) groupFault {
+	return groupFault{groupEntity{root, d.EntityID}, d.Step, d.Channel}
+}
+
 func buildGroups(all []Deviation, find func(int) int) []DeviationGroup {
 	groups, place := []DeviationGroup{}, map[int]int{}
 	entities, cases := map[int]map[string]bool{}, map[int]map[string]bool{}
-	open := map[groupEntity]bool{} // entities with an open deviation in the group
+	open := map[groupEntity]bool{}         // entities with an open deviation in the group
+	current := map[groupFault]*Deviation{} // the open deviations
 	for i := range all {
 		if all[i].Open {
 			open[groupEntity{find(i), all[i].EntityID}] = true
+			current[faultOf(find(i), &all[i])] = &all[i]
 		}
 	}
 	for i := range all {
 		d, root := new(all[i]), find(i)
 		d.Open = open[groupEntity{root, d.EntityID}]
+		candidate := d
+		if !all[i].Open && (d.Channel == "run" || d.Channel == "value") { // its text quotes a measurement that is outdated
+			candidate = cmp.Or(current[faultOf(root, d)], d)
+		}
 		n, ok := place[root]
 		if !ok {
 			n = len(groups)
 			place[root] = n
-			groups = append(groups, DeviationGroup{Deviation: *d, First: d.At, Last: d.At})
+			groups = append(groups, DeviationGroup{Deviation: *candidate, First: d.At, Last: d.At})
 			entities[n], cases[n] = map[string]bool{}, map[string]bool{}
 		}
 		g := &groups[n]
-		if explains(d, &g.Deviation) {
-			g.Deviation = *d
+		if explains(candidate, &g.Deviation) {
+			g.Deviation = *candidate
 		}
 		g.Count++
 		if d.At.Before(g.First) {

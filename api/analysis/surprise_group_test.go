@@ -101,3 +101,16 @@ func TestTheOrderOfMembersDoesNotChooseTheRepresentative(t *testing.T) {
 		all = append(all[1:], all[0])
 	}
 }
+
+func TestAnOpenRepeatRepresentsItsGroup(t *testing.T) {
+	run := func(id, entity string, bits float64, open bool) Deviation {
+		return Deviation{ID: id, EntityID: entity, Open: open, DeviationAttrs: DeviationAttrs{Step: "done", Channel: "run", Bits: bits}}
+	}
+	all := []Deviation{run("replaced", "job:a", 20, false), run("other", "job:b", 12, true), run("current", "job:a", 13, true)}
+	for range all {
+		if g := GroupDeviations(all); len(g) != 1 || g[0].ID != "current" || g[0].Count != 3 {
+			t.Errorf("%+v", g)
+		}
+		all = append(all[1:], all[0])
+	}
+}
