@@ -172,7 +172,7 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64
 	}
 	if g.isOpen() {
 		a.followLevel(w, g, o.At, x)
-		if !g.isOpen() || p > limit || widening/escalation < *worst {
+		if !g.isOpen() || p > limit || widening/escalation < *worst || a.muted(o.Entity, o.Step, o.At) {
 			return false
 		}
 	}

@@ -3,7 +3,7 @@ package analyzer
 import "time"
 
 // Mute sets the function that reports whether an entity's step is muted at a given time, as for maintenance or a
-// holiday. No event is due during a mute, and a fault that outlasts it is reported again.
+// holiday. During a mute, no event is due and no episode escalates. A fault that outlasts it is reported again.
 func (a *Analyzer) Mute(muted func(entity, step string, at time.Time) bool) { a.muted = muted }
 
 // followMute tracks whether a series is muted. At the first event after a mute, it ends the deviations that began

@@ -28,6 +28,11 @@ func (r *runs) noteRelapse(resolution time.Duration) {
 	}
 }
 
+// hasUnreportedRow reports whether the latest runs of a relapse may be the start of a lasting slowdown.
+func (r *runs) hasUnreportedRow() bool {
+	return r.relapse != nil && 0 < r.relapse.row && r.relapse.row < r.faulty
+}
+
 // followRelapse is followRuns for a relapse. That can last for months, so the series keeps learning its regular peaks.
 func (a *Analyzer) followRelapse(o *Observation, s *series, long bool) {
 	r, took := s.runs, float64(o.Latency)
@@ -50,7 +55,7 @@ func (a *Analyzer) followRelapse(o *Observation, s *series, long bool) {
 func (a *Analyzer) testRow(o *Observation, s *series) {
 	r, row := s.runs, s.runs.relapse.row
 	d := Deviation{P: math.Pow(1-longQuantile, float64(row)), Limit: a.chanceAt(r.took.PerDay(o.At))}
-	if unbroken := row > r.faulty; unbroken || row < escalation*r.relapse.reported || d.P > d.Limit {
+	if unbroken := row > r.faulty; unbroken || row < escalation*r.relapse.reported || d.P > d.Limit || a.muted(s.name(), s.step, o.At) {
 		return
 	}
 	a.raiseRun(o, s, d, fmt.Sprintf("some runs have been long since %s, and now %d in a row; the last took %s",

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // However long a relapse lasts, only ten usual runs in a row end it.
@@ -44,6 +45,7 @@ func TestARelapseThatBecomesALastingSlowdown(t *testing.T) {
 		"x....x..xxx..xxx..xxxx":                            1,
 		"x....x..xxx..xxxxxxxxx":                            2,
 		"x....x" + strings.Repeat("..x", 14) + "xxxxxxxxxx": 1, // not adopted yet
+		"x....x" + strings.Repeat("..x", 19) + "xxxx":       1,
 	} {
 		for seed := range 20 {
 			a, found := nightly(seed, nights)
@@ -60,6 +62,37 @@ func TestANewWeeklyPeakEndsItsRelapse(t *testing.T) {
 		a, _ := nightly(seed, strings.Repeat("x......", 4))
 		if s, _ := a.series.Peek(seriesOf("backup:a", "done")); s.slow() {
 			t.Errorf("seed %d: still open", seed)
+		}
+	}
+}
+
+func TestAnEscalationWaitsForTheEndOfAMute(t *testing.T) {
+	for name, c := range map[string]struct {
+		before []int
+		then   int
+		valued bool
+	}{
+		"longer runs": {[]int{60, 60, 60}, 400, false},
+		"relapse":     {[]int{110, 10, 9, 105, 10}, 100, false},
+		"numbers":     {[]int{60, 60, 60}, 400, true},
+	} {
+		a, at := New(Config{}), time.Date(2024, 1, 1, 3, 0, 0, 0, time.UTC)
+		observe := func(levels ...int) []Deviation {
+			var all []Observation
+			for _, x := range levels {
+				at = at.Add(oneDay)
+				all = append(all, Observation{Entity: "a:b", Step: "c", At: at,
+					Timed: !c.valued, Latency: time.Duration(x) * time.Minute, Valued: c.valued, Value: float64(x)})
+			}
+			return alarms(feed(a, all))
+		}
+		observe(slices.Concat(slices.Repeat([]int{9, 10, 11, 12}, 20), c.before)...)
+		a.Ended()
+		end := at.Add(4 * oneDay)
+		a.Mute(func(_, _ string, when time.Time) bool { return when.Before(end) })
+		during, after := observe(c.then, c.then, c.then), observe(c.then)
+		if len(during) > 0 || len(after) != 1 || after[0].Repeats != 1 || len(a.Ended()) > 0 {
+			t.Errorf("%s: %+v during the mute, and %+v after it", name, during, after)
 		}
 	}
 }

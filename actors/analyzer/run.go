@@ -122,7 +122,7 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) bool {
 // testRun compares the duration of a run with those of earlier runs.
 func (a *Analyzer) testRun(o *Observation, s *series, stated, repeated bool) {
 	r := s.runs
-	if a.outlasted(&r.episode, o.At) {
+	if a.outlasted(&r.episode, o.At) && !r.hasUnreportedRow() {
 		a.adoptDurations(s, o.At)
 	}
 	r.noteSinceAlarm(o, s.deviating() || r.isOpen())
@@ -242,7 +242,7 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		r.past.setAside(o.At, float64(o.Latency))
 		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
 			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
-			if d.P <= d.Limit {
+			if d.P <= d.Limit && !a.muted(s.name(), s.step, o.At) {
 				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency))+s.usualWords())
 			}
 		}
