@@ -58,10 +58,10 @@ type alarm struct {
 	subject string        // describes the problem when it is resolved, as in "worker w was failing"
 	outcome string        // if set, this value ends the earlier alarm with the same rule.ID, and says how
 	repeat  bool          // it was found again after an import changed, so it can only continue an incident
-	worse   *alarm        // the message to send instead if its incident was already announced, or nil
 	resumed string        // the name of a worker that a person has resumed or removed, or ""
 
 	began, ended time.Time // of an anomaly, by the times of its events; an alarm has the first, and its end the second
+	escalated    time.Time // when the anomaly got worse, if that is what the alarm reports
 }
 
 // endCause returns the deduplication key of the message that resolves the incident that this alarm began.
@@ -206,15 +206,6 @@ func groupSlowdown(r *incident.Rule, e *entropy.Event, d *entropy.DeviationAttrs
 	}
 }
 
-// describeEscalation returns a message if the alarm a says that long runs or unusual numbers got worse after their first day.
-func describeEscalation(a *alarm, e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
-	if d.Channel != analyzer.Run && d.Channel != analyzer.Value || d.Repeats == 0 || e.TS.Sub(d.Window.From) < sameFault {
-		return nil
-	}
-	return &alarm{kind: a.kind, cause: fmt.Sprint("worse ", d.Repeats, " ", a.cause), fields: a.fields,
-		text: "Worse: " + a.subject + ": " + strings.Join(d.Why, "; ")}
-}
-
 func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 	topic, subject := anomalyTopic(e, d.Step, d.Channel), fmt.Sprintf("anomaly in %s, step %s (%s)", e.EntityID, d.Step, d.Channel)
 	hourly := fmt.Sprintf("%q %q %s %d", e.EntityID, d.Step, d.Channel, e.TS.Truncate(time.Hour).Unix())
@@ -229,7 +220,9 @@ func describeAnomaly(e *entropy.Event, d *entropy.DeviationAttrs) *alarm {
 		a.cause, a.former = r.ID, hourly
 		r.Fault = incident.Fault(e.EntityID, d.Step, d.Channel)
 		groupSlowdown(r, e, d)
-		a.worse = describeEscalation(a, e, d)
+		if (d.Channel == analyzer.Run || d.Channel == analyzer.Value) && d.Repeats > 0 {
+			a.escalated = e.TS
+		}
 		if (d.Channel == analyzer.Late || d.Channel == analyzer.Missing) && len(d.Examples) > 0 {
 			r.Lapse = sameOutage
 		}

@@ -20,6 +20,9 @@ import (
 // maxListed limits how many alarms a message about an incident lists in addition to the first one.
 const maxListed = 8
 
+// onset is the time in which a new anomaly may still grow without another message.
+const onset = 30 * time.Minute
+
 // remindFor is the age of an incident at which its reminders stop.
 const remindFor = 30 * 24 * time.Hour
 
@@ -47,13 +50,20 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm, now time.Time) error {
 	return nil
 }
 
-// raise adds an alarm to a target's incidents. If it makes an announced incident worse, the target is told at once.
+// raise adds an alarm to a target's incidents. An escalation is sent at once, unless the incident's first message can still report it.
 func (n *Notifier) raise(ctx context.Context, target string, a *alarm, now time.Time) error {
 	if !a.rule.Lasts && n.sent(ctx, target, a.cause) {
 		return nil
 	}
-	if x := n.incidents[target].Raise(a.rule, a, now); x.Announced && a.worse != nil && !a.repeat && x.Alarms[0].Value.text != a.text {
-		return n.requestAlarm(ctx, target, a.worse, now)
+	x := n.incidents[target].Raise(a.rule, a, now)
+	switch first := x.Alarms[0]; {
+	case a.escalated.IsZero() || a.repeat || first.Value.text == a.text:
+	case !x.Announced && first.ID == a.rule.ID:
+		first.Value = a
+	case x.Announced && a.escalated.Sub(a.began) >= onset:
+		m := *a
+		m.cause, m.former, m.text = fmt.Sprint("worse ", a.escalated.UnixNano(), " ", a.cause), "", "Worse:"+strings.TrimPrefix(a.text, "Alarm:")
+		return n.requestAlarm(ctx, target, &m, now)
 	}
 	return nil
 }

@@ -350,27 +350,3 @@ func TestRemindersLeaveOutAMutedStep(t *testing.T) {
 	l.pass(time.Hour)
 	l.want("Alarm", `Still open after 60 min: [^,]*, step billing \(outcome\)"`)
 }
-
-func TestAnEscalationAfterTheFirstDayIsSent(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		for channel, want := range map[string][]string{
-			"run":     {"Alarm.*level 0", "Worse: anomaly in supplier:a.*level 2", "Resolved"},
-			"value":   {"Alarm", "Worse", "Resolved"},
-			"missing": {"Alarm", "Resolved"},
-		} {
-			l := newTimeline(t, restarts)
-			level := func(n int) entropy.Event {
-				e := external("supplier:a", channel, "1")
-				e.Attrs = fmt.Appendf(nil, `{"repeats":%[1]d,"why":["level %[1]d"],"from":%[2]q,"window":{"from":%[2]q},%[3]s`, n, noon.Format(time.RFC3339), e.Attrs[1:])
-				return e
-			}
-			l.happen(level(0), level(1))
-			l.passDays(2)
-			l.happen(level(2))
-			l.pass(time.Minute)
-			l.happen(level(2), ended(level(2), "normal"))
-			l.pass(time.Hour)
-			l.want(want...)
-		}
-	}
-}

@@ -40,7 +40,7 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 			a.Notef("another pause raises no alarm until the usual gaps are learned again; for a temporary pause, use surprise mute instead")
 		}
 		if slices.ContainsFunc(open, func(d entropy.Deviation) bool { return d.Step == args[1] && d.Channel == "run" }) {
-			a.Notef("the runs since the alarm are the new baseline; until it has eight runs, even longer ones join it without an alarm")
+			a.Notef("the runs since the alarm are the new baseline; while they are few, a further slowdown may raise no alarm")
 		}
 		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})
