@@ -42,9 +42,12 @@ func (e *episode) recovered(perDay float64) bool {
 	return e.clean >= 10
 }
 
-// raise reports an alarm that opens an episode or, if it is open, escalates it.
-func (a *Analyzer) raise(e *episode, d Deviation) {
+// raise reports an alarm that opens an episode or, if it is open, escalates it. It returns false if a mute prevents the escalation.
+func (a *Analyzer) raise(e *episode, d Deviation) bool {
 	if e.isOpen() {
+		if a.muted(d.Entity, d.Step, d.At) {
+			return false
+		}
 		e.escalations++
 	} else {
 		*e = episode{opened: d.At, from: d.From, ended: e.ended}
@@ -52,6 +55,7 @@ func (a *Analyzer) raise(e *episode, d Deviation) {
 	}
 	d.From, d.To, d.Bits, d.Bounded, d.Repeats = e.from, d.At, surprisal(d.P), true, e.escalations
 	a.found = append(a.found, d)
+	return true
 }
 
 // finish ends an episode, if it is open.

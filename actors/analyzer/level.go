@@ -172,14 +172,16 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64
 	}
 	if g.isOpen() {
 		a.followLevel(w, g, o.At, x)
-		if !g.isOpen() || p > limit || widening/escalation < *worst || a.muted(o.Entity, o.Step, o.At) {
+		if !g.isOpen() || p > limit || widening/escalation < *worst {
 			return false
 		}
 	}
 	d := Deviation{Entity: o.Entity, Step: o.Step, Channel: Value, Direction: direction,
-		At: o.At, From: g.since, P: p, Limit: limit, N: e.n, Cases: examples(o.Case)}
-	d.Why, w.raised, *worst = []string{a.levelWords(w, g)}, o.At, widening
-	a.raise(&g.episode, d)
+		At: o.At, From: g.since, P: p, Limit: limit, N: e.n, Cases: examples(o.Case), Why: []string{a.levelWords(w, g)}}
+	if !a.raise(&g.episode, d) {
+		return false
+	}
+	w.raised, *worst = o.At, widening
 	return true
 }
 

@@ -38,27 +38,29 @@ func (a *Analyzer) followRelapse(o *Observation, s *series, long bool) {
 	r, took := s.runs, float64(o.Latency)
 	switch {
 	case !long:
-		r.past.learn(o.At, took)
 		r.relapse.row = 0
+		if a.followRuns(o, s, long); r.isOpen() { // followRuns learns the run that ends the relapse
+			r.past.learn(o.At, took)
+		}
 	case r.clean >= seasons && r.relapse.row < longestPeak && r.past.isRegularPeak(o.At, took): // recent long runs would look like a daily peak
 		r.past.learnPeak(o.At, took)
-		r.relapse.row, r.faulty = r.relapse.row+1, r.faulty+1
-		return // it neither ends the relapse nor prolongs it
+		r.relapse.row, r.faulty = r.relapse.row+1, r.faulty+1 // it neither ends the relapse nor prolongs it
 	default:
 		r.relapse.row++
 		a.testRow(o, s)
+		a.followRuns(o, s, long)
 	}
-	a.followRuns(o, s, long)
 }
 
 // testRow escalates a relapse whose long runs are no longer occasional. Only the runs from then on count toward an adoption.
 func (a *Analyzer) testRow(o *Observation, s *series) {
 	r, row := s.runs, s.runs.relapse.row
 	d := Deviation{P: math.Pow(1-longQuantile, float64(row)), Limit: a.chanceAt(r.took.PerDay(o.At))}
-	if unbroken := row > r.faulty; unbroken || row < escalation*r.relapse.reported || d.P > d.Limit || a.muted(s.name(), s.step, o.At) {
+	if unbroken := row > r.faulty; unbroken || row < escalation*r.relapse.reported || d.P > d.Limit {
 		return
 	}
-	a.raiseRun(o, s, d, fmt.Sprintf("some runs have been long since %s, and now %d in a row; the last took %s",
-		a.stamp(r.from), row, detect.Words(o.Latency))+s.usualWords())
-	r.relapse.reported, r.faulty, r.sinceAlarm = row, row-1, nil // followRuns counts this run
+	what := fmt.Sprintf("some runs have been long since %s, and now %d in a row; the last took %s", a.stamp(r.from), row, detect.Words(o.Latency))
+	if a.raiseRun(o, s, d, what+s.usualWords()) {
+		r.relapse.reported, r.faulty, r.sinceAlarm = row, row-1, nil // followRuns counts this run
+	}
 }

@@ -96,3 +96,30 @@ func TestAnEscalationWaitsForTheEndOfAMute(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise, one old spike would hide a lasting slowdown of the same size.
+func TestAnEscalationIsRelativeToTheLastAlarm(t *testing.T) {
+	for seed := range 20 {
+		_, found := nightly(seed, "x....X......xxxXXX")
+		found = slices.DeleteFunc(found, func(d Deviation) bool { return d.Channel != Run })
+		if last := found[len(found)-1]; last.Repeats != 2 || !strings.Contains(last.Why[0], "and the last took") {
+			t.Errorf("seed %d: %+v", seed, found)
+		}
+	}
+}
+
+func TestEachUsualRunOfARelapseIsLearnedOnce(t *testing.T) {
+	a, _ := nightly(0, "x....x")
+	s, _ := a.series.Peek(seriesOf("backup:a", "done"))
+	s.runs.past = history{}
+	for i := range slowdownRecovery {
+		feed(a, []Observation{{Entity: "backup:a", Step: "done", At: s.runs.opened.AddDate(0, 0, 1+i), Timed: true, Latency: time.Hour}})
+	}
+	var learned uint32
+	for _, b := range s.runs.past.blocks {
+		learned += b.n
+	}
+	if s.slow() || learned != slowdownRecovery {
+		t.Errorf("open: %t; learned %d runs, want %d", s.slow(), learned, slowdownRecovery)
+	}
+}

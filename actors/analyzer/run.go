@@ -25,7 +25,7 @@ type runs struct {
 	long   tally         // counts the runs longer than limit
 	streak slowRuns
 	past   history       // tells regular long runs from incidents
-	worst  time.Duration // longest duration at the time of the last alarm
+	worst  time.Duration // longest of the runs that raised the last alarm
 	log    runLog        // nil if the series is busy
 	slowed bool          // the open episode is a slowdown or a relapse, which has set limit
 
@@ -225,13 +225,16 @@ func (s *series) usualWords() string {
 	return fmt.Sprintf("; usually %s, rarely over %s", s.words(e.P50), s.words(max(e.P99, s.resolution())))
 }
 
-// raiseRun completes an alarm about long runs, and raises it.
-func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string) {
+// raiseRun completes an alarm about long runs, and reports whether it was raised.
+func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string) bool {
 	n := s.runs.took.Continued()
 	d.Entity, d.Step, d.Channel, d.Direction, d.At, d.N, d.Cases = s.name(), s.step, Run, "slower", o.At, n, examples(o.Case)
 	d.Why = []string{"slower: " + what}
+	if !a.raise(&s.runs.episode, d) {
+		return false
+	}
 	s.runs.worst = max(o.Latency, s.runs.streak.longest)
-	a.raise(&s.runs.episode, d)
+	return true
 }
 
 // followRuns continues, escalates or ends an episode of long runs. They never join the baseline.
@@ -242,7 +245,7 @@ func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
 		r.past.setAside(o.At, float64(o.Latency))
 		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
 			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
-			if d.P <= d.Limit && !a.muted(s.name(), s.step, o.At) {
+			if d.P <= d.Limit {
 				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency))+s.usualWords())
 			}
 		}

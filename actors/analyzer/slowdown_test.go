@@ -286,7 +286,7 @@ func TestAWindowAlarmDoesNotHideAFarWorseSlowdown(t *testing.T) {
 
 // nightly feeds a new analyzer 200 or more usual runs, and then one for each letter: "." is usual, "+" a fifth longer, and "x" four times as long.
 func nightly(seed int, nights string) (*Analyzer, []Deviation) {
-	a, r, factors := New(Config{}), rand.New(rand.NewPCG(uint64(seed), 4)), map[rune]float64{'.': 1, '+': 1.2, 'x': 4}
+	a, r, factors := New(Config{}), rand.New(rand.NewPCG(uint64(seed), 4)), map[rune]float64{'.': 1, '+': 1.2, 'x': 4, 'X': 20}
 	var all []Observation
 	for i, night := range strings.Repeat(".", 200+seed) + nights {
 		took := time.Duration(factors[night] * float64(time.Hour) * math.Exp(0.07*r.NormFloat64()))
