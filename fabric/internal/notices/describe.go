@@ -67,6 +67,12 @@ type alarm struct {
 // endCause returns the deduplication key of the message that resolves the incident that this alarm began.
 func (a *alarm) endCause() string { return "end " + a.cause }
 
+// isWorse reports whether the alarm is an escalation that came after the anomaly's onset.
+func (a *alarm) isWorse() bool { return !a.escalated.IsZero() && a.escalated.Sub(a.began) >= onset }
+
+// worseText returns the text that reports the alarm as an escalation.
+func (a *alarm) worseText() string { return "Worse:" + strings.TrimPrefix(a.text, "Alarm:") }
+
 // isSeriesAnomaly reports whether the alarm is about a lasting anomaly of a whole series, rather than of one case.
 func (a *alarm) isSeriesAnomaly() bool {
 	return a.kind == "anomaly" && a.rule.Lasts && a.rule.Lapse == 0

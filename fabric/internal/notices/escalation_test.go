@@ -43,12 +43,25 @@ func TestEscalationsAreToldApartByTheirTime(t *testing.T) {
 }
 
 func TestTheFirstMessageReportsAnEscalationThatPrecedesIt(t *testing.T) {
-	l := newTimeline(t, false)
-	for n := range 2 {
-		e := escalation("run", n)
-		e.Tags = map[string]string{"tenant": "a"} // its message waits
-		l.happen(e)
+	for _, restarts := range []bool{false, true} {
+		l := newTimeline(t, restarts)
+		for n := range 2 {
+			e := escalation("run", n)
+			e.Tags = map[string]string{"tenant": "a"} // its message waits
+			l.happen(e)
+		}
+		l.pass(time.Hour)
+		l.want("Alarm.*level 1")
 	}
-	l.pass(time.Hour)
-	l.want("Alarm.*level 1")
+}
+
+func TestTheFirstMessageReportsTheEscalationOfALaterAlarm(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		l, spike := newTimeline(t, restarts), external("supplier:a", "run", "0")
+		spike.Tags = map[string]string{"tenant": "a"} // its message waits
+		l.now = noon.Add(onset)
+		l.happen(spike, ended(spike, "normal"), escalation("run", 0), escalation("run", 1), escalation("run", 2))
+		l.pass(time.Hour)
+		l.want(`Alarm.*\. Worse: anomaly in supplier:a, step delivery \(run\): level 2`)
+	}
 }

@@ -55,17 +55,21 @@ func (n *Notifier) raise(ctx context.Context, target string, a *alarm, now time.
 	if !a.rule.Lasts && n.sent(ctx, target, a.cause) {
 		return nil
 	}
-	x := n.incidents[target].Raise(a.rule, a, now)
-	switch first := x.Alarms[0]; {
-	case a.escalated.IsZero() || a.repeat || first.Value.text == a.text:
-	case !x.Announced && first.ID == a.rule.ID:
-		first.Value = a
-	case x.Announced && a.escalated.Sub(a.began) >= onset:
-		m := *a
-		m.cause, m.former, m.text = fmt.Sprint("worse ", a.escalated.UnixNano(), " ", a.cause), "", "Worse:"+strings.TrimPrefix(a.text, "Alarm:")
-		return n.requestAlarm(ctx, target, &m, now)
+	if x := addAlarm(n.incidents[target], a, now); !x.Announced || !a.isWorse() || a.repeat || x.Alarms[0].Value.text == a.text {
+		return nil
 	}
-	return nil
+	m := *a
+	m.cause, m.former, m.text = fmt.Sprint("worse ", a.escalated.UnixNano(), " ", a.cause), "", a.worseText()
+	return n.requestAlarm(ctx, target, &m, now)
+}
+
+// addAlarm adds an alarm to its incident. Until that is announced, an escalation replaces the alarm that it escalates.
+func addAlarm(t *incident.Tracker[*alarm], a *alarm, at time.Time) *incident.Incident[*alarm] {
+	x := t.Raise(a.rule, a, at)
+	if !x.Announced && !a.escalated.IsZero() {
+		t.Alarm(a.rule.ID).Value = a
+	}
+	return x
 }
 
 // applyEnd updates a target's incidents if the given alarm signals that an earlier alarm has ended or that a worker was
@@ -256,6 +260,11 @@ func announcement(x *incident.Incident[*alarm]) *alarm {
 	m := *x.Alarms[0].Value
 	if others := subjects(x, func(a *incident.Alarm[*alarm]) bool { return x.Prolongs(a) && a.Value.subject != m.subject }); others != "" {
 		m.text += ". At the same time: " + others + "; see entropy surprise"
+	}
+	for _, a := range x.Alarms[1:] {
+		if a.Value.isWorse() {
+			m.text += ". " + a.Value.worseText()
+		}
 	}
 	return &m
 }

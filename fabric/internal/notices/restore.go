@@ -46,7 +46,7 @@ func (n *Notifier) restoreAlarm(ctx context.Context, a *alarm, at time.Time, new
 			continue
 		}
 		if told := n.sent(ctx, name, a.cause); told && a.rule.Lasts || (told || news) && !a.repeat || t.Find(&a.rule, at) != nil {
-			x := t.Raise(a.rule, a, at)
+			x := addAlarm(t, a, at)
 			x.Announced, x.Sent = x.Announced || told, x.Sent || told && x.Alarms[0].ID == a.rule.ID
 		}
 	}

@@ -35,21 +35,23 @@ type savedIncidents struct {
 type savedAlarm struct {
 	Kind, Cause, Former, Tenant, Text, Subject string
 
-	Fields map[string]any
-	Began  time.Time
+	Fields    map[string]any
+	Began     time.Time
+	Escalated time.Time `json:",omitzero"`
 }
 
 // MarshalJSON encodes the alarm as a savedAlarm.
 func (a *alarm) MarshalJSON() ([]byte, error) {
 	return json.Marshal(savedAlarm{Kind: a.kind, Cause: a.cause, Former: a.former, Tenant: a.tenant,
-		Text: a.text, Subject: a.subject, Fields: a.fields, Began: a.began})
+		Text: a.text, Subject: a.subject, Fields: a.fields, Began: a.began, Escalated: a.escalated})
 }
 
 // UnmarshalJSON decodes a savedAlarm.
 func (a *alarm) UnmarshalJSON(data []byte) error {
 	var s savedAlarm
 	err := json.Unmarshal(data, &s)
-	*a = alarm{kind: s.Kind, cause: s.Cause, former: s.Former, tenant: s.Tenant, text: s.Text, subject: s.Subject, fields: s.Fields, began: s.Began}
+	*a = alarm{kind: s.Kind, cause: s.Cause, former: s.Former, tenant: s.Tenant,
+		text: s.Text, subject: s.Subject, fields: s.Fields, began: s.Began, escalated: s.Escalated}
 	return err
 }
 
