@@ -70,8 +70,8 @@ func (a *alarm) endCause() string { return "end " + a.cause }
 // isWorse reports whether the alarm is an escalation that came after the anomaly's onset.
 func (a *alarm) isWorse() bool { return !a.escalated.IsZero() && a.escalated.Sub(a.began) >= onset }
 
-// worseText returns the text that reports the alarm as an escalation.
-func (a *alarm) worseText() string { return "Worse:" + strings.TrimPrefix(a.text, "Alarm:") }
+// textAs returns the alarm's text with another label in place of "Alarm".
+func (a *alarm) textAs(label string) string { return label + strings.TrimPrefix(a.text, "Alarm") }
 
 // isSeriesAnomaly reports whether the alarm is about a lasting anomaly of a whole series, rather than of one case.
 func (a *alarm) isSeriesAnomaly() bool {

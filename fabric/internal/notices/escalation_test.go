@@ -55,13 +55,20 @@ func TestTheFirstMessageReportsAnEscalationThatPrecedesIt(t *testing.T) {
 	}
 }
 
-func TestTheFirstMessageReportsTheEscalationOfALaterAlarm(t *testing.T) {
+func TestTheFirstMessageReportsTheLatestAlarm(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		l, spike := newTimeline(t, restarts), external("supplier:a", "run", "0")
-		spike.Tags = map[string]string{"tenant": "a"} // its message waits
-		l.now = noon.Add(onset)
-		l.happen(spike, ended(spike, "normal"), escalation("run", 0), escalation("run", 1), escalation("run", 2))
-		l.pass(time.Hour)
-		l.want(`Alarm.*\. Worse: anomaly in supplier:a, step delivery \(run\): level 2`)
+		for want, then := range map[string][]entropy.Event{
+			`\(run\): level 0`:   {external("supplier:a", "run", "2"), escalation("run", 0)},
+			`\(run\): level 2`:   {escalation("run", 0), escalation("run", 1), escalation("run", 2)},
+			`\(value\): level 1`: {escalation("value", 0), escalation("value", 1)},
+		} {
+			l, spike := newTimeline(t, restarts), external("supplier:a", "run", "0")
+			spike.Tags = map[string]string{"tenant": "a"} // its message waits
+			l.now = noon.Add(onset)
+			l.happen(spike, ended(spike, "normal"))
+			l.happen(then...)
+			l.pass(time.Hour)
+			l.want(`Alarm[^L]*\. Later: anomaly in supplier:a, step delivery ` + want + `"`)
+		}
 	}
 }

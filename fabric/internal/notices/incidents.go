@@ -59,7 +59,7 @@ func (n *Notifier) raise(ctx context.Context, target string, a *alarm, now time.
 		return nil
 	}
 	m := *a
-	m.cause, m.former, m.text = fmt.Sprint("worse ", a.escalated.UnixNano(), " ", a.cause), "", a.worseText()
+	m.cause, m.former, m.text = fmt.Sprint("worse ", a.escalated.UnixNano(), " ", a.cause), "", a.textAs("Worse")
 	return n.requestAlarm(ctx, target, &m, now)
 }
 
@@ -261,10 +261,14 @@ func announcement(x *incident.Incident[*alarm]) *alarm {
 	if others := subjects(x, func(a *incident.Alarm[*alarm]) bool { return x.Prolongs(a) && a.Value.subject != m.subject }); others != "" {
 		m.text += ". At the same time: " + others + "; see entropy surprise"
 	}
-	for _, a := range x.Alarms[1:] {
-		if a.Value.isWorse() {
-			m.text += ". " + a.Value.worseText()
+	latest := make(map[string]*alarm) // by subject; one export can raise weeks of alarms at once
+	for _, joined := range x.Alarms[1:] {
+		if a := joined.Value; a.isWorse() || a.isSeriesAnomaly() && (a.subject == m.subject || latest[a.subject] != nil) {
+			latest[a.subject] = a
 		}
+	}
+	for _, subject := range slices.Sorted(maps.Keys(latest)) {
+		m.text += ". " + latest[subject].textAs("Later")
 	}
 	return &m
 }

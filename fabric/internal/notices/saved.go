@@ -102,10 +102,20 @@ func (n *Notifier) loadIncidents(ctx context.Context) error {
 			n.conf.Logger.Warn("an alarm target was removed or renamed; the ends of its open incidents are not sent", "target", name)
 		default:
 			t.Forget(func(x *incident.Incident[*alarm]) bool { return !n.maySee(name, x) })
+			restoreRules(t)
 			n.incidents[name] = t
 		}
 	}
 	return nil
+}
+
+// restoreRules gives each loaded alarm its rule, which only the tracker saves.
+func restoreRules(t *incident.Tracker[*alarm]) {
+	for _, x := range t.Incidents() {
+		for _, a := range x.Alarms {
+			a.Value.rule = a.Rule
+		}
+	}
 }
 
 // maySee reports whether a target still serves all tenants of a saved incident.
