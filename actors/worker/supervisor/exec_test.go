@@ -145,6 +145,9 @@ func TestExecSeesWhatTheJobSees(t *testing.T) {
 
 func TestExecSuspendsTheGroupKill(t *testing.T) {
 	g := &cgroup{path: t.TempDir(), has: cgroupLimits{memory: 1 << 30}}
+	if err := os.WriteFile(g.path+"/memory.oom.group", nil, 0o644); err != nil { // the kernel creates a real cgroup's files
+		t.Fatal(err)
+	}
 	r := &run{tree: &tree{cgroup: g}}
 	for want, list := range map[string][]*execution{"0": {{}}, "1": nil} {
 		r.setExecutions(list)
