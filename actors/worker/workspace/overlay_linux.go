@@ -88,8 +88,8 @@ func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
 var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
 
 // mountOverlay mounts an overlay at target. The `work` argument is the path at which it creates the overlayfs work
-// directory. With "metacopy", chmod, rename and link leave a file's content in its layer. With "volatile", fsync does
-// nothing, and unmounting does not flush the whole file system.
+// directory. With "metacopy", chmod, rename and link leave a file's content in its layer. It must not be "volatile",
+// which would ignore a job's fsync.
 func mountOverlay(target, upper, work string, lowers []string) error {
 	if err := os.Mkdir(work, 0o700); err != nil {
 		return err
@@ -99,7 +99,7 @@ func mountOverlay(target, upper, work string, lowers []string) error {
 		names[i] = optionEscaper.Replace(lower)
 	}
 	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=" + optionEscaper.Replace(upper) + ",workdir=" + optionEscaper.Replace(work) +
-		",redirect_dir=on,index=off,metacopy=on,volatile"
+		",redirect_dir=on,index=off,metacopy=on"
 	if err := unix.Mount("entropy", target, "overlay", unix.MS_NODEV|unix.MS_NOSUID, options); err != nil {
 		return fmt.Errorf("mount an overlay: %w", err)
 	}
@@ -126,6 +126,26 @@ func mountMapped(dir, at string, userns *os.File) error {
 // detach unmounts path, if it is a mount point.
 func detach(path string) { _ = unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) }
 
+// flushing limits the overlays that are released in the background, because each blocks a thread.
+var flushing = make(chan struct{}, 64)
+
+// detachOverlay is like detach, but holds on to the mount until release is called. Whoever drops the last reference to an
+// overlay waits until the whole file system below it is flushed, including other jobs' data. release therefore does that
+// in the background.
+func detachOverlay(path string) (release func()) {
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if detach(path); err != nil {
+		return func() {}
+	}
+	return func() {
+		flushing <- struct{}{}
+		go func() {
+			unix.Close(fd)
+			<-flushing
+		}()
+	}
+}
+
 // Unmount undoes [Dir.Mount], even if the supervisor that called it was killed.
 func (d Dir) Unmount() error {
 	state := d.overlayDir()
@@ -133,8 +153,8 @@ func (d Dir) Unmount() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	detach(d.Inputs())
-	detach(d.path)
+	defer detachOverlay(d.Inputs())()
+	defer detachOverlay(d.path)()
 	for _, e := range list {
 		detach(state + "/" + e.Name())
 	}
