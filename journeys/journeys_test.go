@@ -8,6 +8,8 @@
 //	capture NAME                    set $NAME to the stdout of the previous command
 //	follow PREFIX [NAME=VALUE...]   run the command "entropy PREFIX..." that the previous command suggested
 //	follow -later PREFIX [...]      set $HINT to that command instead, to start a server with it
+//	gate NAME ADDRESS BYTES         set $NAME to the URL of a relay that holds each download after BYTES
+//	gate -open NAME                 let those downloads continue
 //	port NAME                       set $NAME to a reserved loopback port
 //	program PATH                    require an outside program
 //	release COMMIT                  require bin/entropy-COMMIT
@@ -53,8 +55,8 @@ func TestJourneys(t *testing.T) {
 		Dir:                 stage,
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(limit)),
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort, "program": requireProgram,
-			"quick": readBySetup, "subject": readBySetup},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort,
+			"program": requireProgram, "gate": gate, "quick": readBySetup, "subject": readBySetup},
 		Condition: func(name string) (bool, error) {
 			if name != "race" {
 				return false, fmt.Errorf("unknown condition %q", name)
@@ -63,7 +65,7 @@ func TestJourneys(t *testing.T) {
 		},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
-			env.Values[testKey{}] = env.T()
+			env.Values[testKey{}], env.Values[gatesKey{}] = env.T(), gates{}
 			script, err := os.ReadFile(filepath.Join(stage, strings.TrimPrefix(filepath.Base(env.WorkDir), "script-")+".txtar"))
 			if err != nil {
 				return err

@@ -53,15 +53,21 @@ func (r *remote) overlays() bool {
 // mounts reports whether the job's files should be mounted instead of copied. An older supervisor is never asked to
 // mount, because it may lack the capability that an upgrade has given to the agent.
 func (n *Node) mounts(spec *entropy.JobSpec) bool {
-	files, size := len(spec.Inputs), int64(0)
+	files, size := inputTotals(spec)
+	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
+	return large && workspace.CanMount() && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
+}
+
+// inputTotals returns the number and size of the files in a job's project and inputs.
+func inputTotals(spec *entropy.JobSpec) (files int, size int64) {
+	files = len(spec.Inputs)
 	for i := range spec.Inputs {
 		size += spec.Inputs[i].Size
 	}
 	for _, t := range spec.Trees() {
 		files, size = files+t.Files, size+t.Size
 	}
-	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
-	return large && workspace.CanMount() && (spec.Handler != "" || n.exec != nil && n.exec.overlays())
+	return files, size
 }
 
 // openBlob downloads content for the cache, starting at offset.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -38,7 +39,9 @@ func (s *session) startWithRetry(ctx context.Context, ex executor, items []super
 // equipWithRetry calls equip to fetch the inputs of an assignment, which may be ACKed meanwhile. After the ACK, giving up costs
 // the job an attempt, so it retries transient errors. Retries are bounded, because the inputs may never fit on this disk.
 func (n *Node) equipWithRetry(ctx context.Context, a *entropy.Assignment, acked *atomic.Bool) error {
+	_, size := inputTotals(&a.Spec)
 	for t := newRetrier(); ; {
+		transfer.Of(ctx).Reset(0, size)
 		err := n.equip(ctx, a)
 		if err != nil && acked.Load() && slurm.IsTransitWait(err.Error()) && t.wait.Wait(ctx) {
 			n.dropDir(a)

@@ -21,6 +21,8 @@ const (
 	clientGrace = 2 * time.Minute
 	// noTunnels is the poll interval for a control plane that does not support tunnels.
 	noTunnels = 5 * time.Minute
+	// downloadReportInterval is how often a waiting client is sent the progress of its job's download.
+	downloadReportInterval = 500 * time.Millisecond
 )
 
 // tunnels polls the control plane for tunnel requests and opens a connection for each. Each poll also reports the
@@ -111,15 +113,41 @@ func (s *session) tunnel(service entropy.TunnelWorkerService, o entropy.TunnelOr
 	case o.Port != 0:
 		err = s.n.forward(ctx, conn, &o)
 	default:
-		err = s.n.exec.attach(ctx, conn, o.AssignmentID)
+		if err = s.n.awaitInputs(conn, o.AssignmentID); err == nil {
+			err = s.n.exec.attach(s.ctx, conn, o.AssignmentID)
+		}
 	}
 	if err != nil {
 		tunnel.Fail(conn, err)
 	}
 }
 
+// awaitInputs waits until an assignment's inputs have been downloaded, however long that takes, because the job has no
+// console before. It sends the client the progress, and returns an error if the connection has ended.
+func (n *Node) awaitInputs(client io.Writer, id entropy.AssignmentID) error {
+	f := n.fetches.find(id)
+	if f == nil {
+		return nil
+	}
+	tick := time.NewTicker(downloadReportInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-f.done:
+			return nil
+		case <-tick.C:
+		}
+		done, total := f.meter.Bytes()
+		if err := tunnel.ReportDownload(client, tunnel.Download{Worker: string(n.conf.Name), Done: done, Total: total}); err != nil {
+			return err
+		}
+	}
+}
+
 // attach connects a tunnel to a job's console. It returns an error only if it cannot establish the connection.
 func (r *remote) attach(ctx context.Context, conn io.ReadWriteCloser, id entropy.AssignmentID) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
 	c, err := r.connected(ctx)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
@@ -33,8 +34,15 @@ func (h halt) Error() string { return h.why }
 
 // fetches tracks the assignments whose inputs are being downloaded.
 type fetches struct {
-	mu   sync.Mutex
-	ends map[entropy.AssignmentID]context.CancelCauseFunc
+	mu     sync.Mutex
+	active map[entropy.AssignmentID]*fetch
+}
+
+// fetch is the download of one assignment's inputs.
+type fetch struct {
+	cancel context.CancelCauseFunc
+	meter  transfer.Meter
+	done   chan struct{} // closed when the assignment has reached its executor, or never will
 }
 
 // begin returns the context for a fetch. A stop directive cancels it with a halt as the cause.
@@ -42,24 +50,33 @@ func (f *fetches) begin(ctx context.Context, id entropy.AssignmentID) (context.C
 	ctx, cancel := context.WithCancelCause(ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ends == nil {
-		f.ends = map[entropy.AssignmentID]context.CancelCauseFunc{}
+	if f.active == nil {
+		f.active = map[entropy.AssignmentID]*fetch{}
 	}
-	f.ends[id] = cancel
-	return ctx, func() {
+	begun := &fetch{cancel: cancel, done: make(chan struct{})}
+	f.active[id] = begun
+	return transfer.With(ctx, &begun.meter), sync.OnceFunc(func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.ends, id)
+		delete(f.active, id)
 		cancel(nil)
-	}
+		close(begun.done)
+	})
+}
+
+// find returns an assignment's fetch, or nil if none is in progress.
+func (f *fetches) find(id entropy.AssignmentID) *fetch {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.active[id]
 }
 
 func (f *fetches) stop(stops []entropy.StopDirective) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range stops {
-		if cancel := f.ends[s.AssignmentID]; cancel != nil {
-			cancel(halt{"it was stopped while its inputs were being downloaded", s.Reason})
+		if stopped := f.active[s.AssignmentID]; stopped != nil {
+			stopped.cancel(halt{"it was stopped while its inputs were being downloaded", s.Reason})
 		}
 	}
 }

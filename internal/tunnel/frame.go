@@ -15,14 +15,15 @@ type kind uint8
 
 // Frame types. Unknown types are ignored, so that newer peers can add more.
 const (
-	kindHello  kind = iota + 1 // the first frame from each side; see hello
-	kindData                   // bytes of a stream
-	kindEnd                    // end of a stream
-	kindTaken                  // acknowledgment: uint64 count of the bytes consumed from a stream; its end counts as one
-	kindPing                   // keepalive, with no payload
-	kindFail                   // a fatal entropy.Error; always the last frame
-	kindResize                 // two uint16: rows and columns of the terminal
-	kindSignal                 // the name of a signal for the job
+	kindHello    kind = iota + 1 // the first frame from each side; see hello
+	kindData                     // bytes of a stream
+	kindEnd                      // end of a stream
+	kindTaken                    // acknowledgment: uint64 count of the bytes consumed from a stream; its end counts as one
+	kindPing                     // keepalive, with no payload
+	kindFail                     // a fatal entropy.Error; always the last frame
+	kindResize                   // two uint16: rows and columns of the terminal
+	kindSignal                   // the name of a signal for the job
+	kindDownload                 // a Download; only before the job's hello
 )
 
 const (
@@ -65,6 +66,21 @@ func readFrame(r *bufio.Reader, buf *[maxPayload]byte) (frame, error) {
 type hello struct {
 	Attempt  int      `json:"attempt,omitempty"` // the job's attempt number; set only by the job's side
 	Received []uint64 `json:"received"`          // by stream; an end counts as one byte
+}
+
+// Download is the progress of a worker that is still downloading the job's files.
+type Download struct {
+	Worker string `json:"worker"`
+	Done   int64  `json:"done"` // bytes
+	Total  int64  `json:"total"`
+}
+
+// ReportDownload sends d over a connection that has no [Peer] at this end yet. Like a ping, it keeps the connection open.
+func ReportDownload(conn io.Writer, d Download) error {
+	b, _ := json.Marshal(d) // cannot fail: it has only a string and numbers
+	f := frame{kind: kindDownload, payload: b}
+	_, err := conn.Write(f.append(nil))
+	return err
 }
 
 // Fail sends a fatal error to the other side, and closes the connection.

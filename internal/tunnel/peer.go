@@ -33,6 +33,10 @@ type Config struct {
 	// Resize and Signal handle the other side's requests, one call at a time. If nil, such requests are ignored.
 	Resize func(rows, cols int)
 	Signal func(name string)
+	// Download, if not nil, receives the reports of [ReportDownload].
+	Download func(Download)
+	// Connected, if not nil, is called when the other side has answered on a connection, before any data from it is delivered.
+	Connected func()
 }
 
 // Peer is one end of a tunnel. Its methods may be called from any goroutine.
@@ -362,6 +366,16 @@ func (p *Peer) accept(l *link, f frame) error {
 			p.conf.Signal(string(f.payload))
 		}
 		return nil
+	case kindDownload:
+		var d Download
+		if p.conf.Download != nil && json.Unmarshal(f.payload, &d) == nil {
+			p.conf.Download(d)
+		}
+		return nil
+	case kindHello:
+		if p.conf.Connected != nil {
+			p.conf.Connected()
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

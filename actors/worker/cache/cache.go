@@ -9,6 +9,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -72,6 +74,7 @@ type entry struct {
 	unasked bool          // it is a job's result, and no job has used it yet
 	loaded  chan struct{} // closed when the content is there, or err is set
 	err     error
+	meter   transfer.Meter // of its download
 
 	checking sync.Mutex // guards checked once the entry is loaded
 	checked  time.Time  // when its hash last matched; zero after a restart
@@ -116,6 +119,7 @@ func (c *Cache) recover() error {
 		case (e.flushed || trusted) && c.measure(name, info, e):
 			c.entries[name], e.used = e, system.FileOf(info).Changed // use the ctime, because the mtime may come from a project
 			c.size += e.size
+			e.meter.Reset(e.size, e.size)
 		default:
 			_ = os.RemoveAll(c.path(name))
 		}
@@ -161,11 +165,11 @@ func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from R
 	if !entropy.ValidSHA256(hash) { // the hash becomes a file name
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
-	return c.acquire(ctx, hash, func() (int64, error) { return size, c.fetch(ctx, hash, size, from) })
+	return c.acquire(ctx, hash, func(ctx context.Context) (int64, error) { return size, c.fetch(ctx, hash, size, from) })
 }
 
 // acquire returns an entry, which the caller must release. On a miss, only one concurrent caller runs load.
-func (c *Cache) acquire(ctx context.Context, name string, load func() (size int64, err error)) (*entry, error) {
+func (c *Cache) acquire(ctx context.Context, name string, load func(context.Context) (size int64, err error)) (*entry, error) {
 	if err := c.dropIfDamaged(name); err != nil {
 		return nil, err
 	}
@@ -178,8 +182,9 @@ func (c *Cache) acquire(ctx context.Context, name string, load func() (size int6
 		}
 		e.users, e.unasked = e.users+1, false
 		c.mu.Unlock()
+		transfer.Of(ctx).Include(&e.meter)
 		if mine {
-			size, err := load()
+			size, err := load(transfer.With(ctx, &e.meter))
 			c.finishLoad(name, e, size, err)
 		}
 		var err error
@@ -203,8 +208,11 @@ func (c *Cache) finishLoad(name string, e *entry, size int64, err error) {
 	defer c.mu.Unlock()
 	if e.size, e.err, e.checked = size, err, time.Now(); err != nil {
 		delete(c.entries, name)
+		e.meter.Reset(0, 0) // the next try has its own meter
 	} else {
 		c.size += size
+		done, _ := e.meter.Bytes()
+		e.meter.Reset(cmp.Or(done, size), cmp.Or(done, size)) // a job's result enters the cache without a download
 	}
 	close(e.loaded)
 }

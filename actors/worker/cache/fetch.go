@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
@@ -99,12 +100,14 @@ func download(ctx context.Context, f *os.File, hash string, size int64, from Ran
 		return false, err
 	}
 	resumed = have > 0
+	meter := transfer.Of(ctx)
+	meter.Reset(have, size)
 	for n := int64(0); have < size || have == 0; have += n {
 		var r io.ReadCloser
 		if r, err = from(ctx, hash, have); err != nil {
 			return resumed, fmt.Errorf("fetch input %s: %w", hash, err)
 		}
-		n, err = hashcopy.Copy(f, h, io.LimitReader(r, size+1-have))
+		n, err = hashcopy.Copy(io.MultiWriter(f, meter), h, io.LimitReader(r, size+1-have))
 		r.Close()
 		if err == nil {
 			have += n

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/transfer"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/host/system"
@@ -41,7 +42,7 @@ func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, 
 		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
 	}
 	name := treePrefix + hash
-	e, err := c.acquire(ctx, name, func() (int64, error) {
+	e, err := c.acquire(ctx, name, func(ctx context.Context) (int64, error) {
 		text, err := manifest()
 		if err != nil {
 			return 0, err
@@ -143,14 +144,17 @@ func (u *unpacking) write(ctx context.Context, m *tree.Manifest) (packs []string
 		return m.Blobs[i].Size < tree.LargeFile || m.Blobs[i].Size <= tree.MaxPack && members[i][0].Size < m.Blobs[i].Size
 	}
 	var used []int
+	var total int64
 	for i := range members {
 		if len(members[i]) == 0 {
 			continue
 		}
+		total += m.Blobs[i].Size
 		if used = append(used, i); isPack(i) {
 			packs = append(packs, m.Blobs[i].SHA256)
 		}
 	}
+	transfer.Of(ctx).Reset(0, total)
 	err = tree.Parallel(ctx, len(used), fetchers, func(ctx context.Context, k int) error {
 		if i := used[k]; !isPack(i) {
 			return u.writeLarge(ctx, m.Blobs[i], members[i])
@@ -192,6 +196,7 @@ func (u *unpacking) writePack(ctx context.Context, blob tree.Blob, files []*tree
 			return err
 		}
 	}
+	transfer.Of(ctx).Add(blob.Size)
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const runLong = `Run a command on a worker as if it were local: standard input, standard output, standard
@@ -24,6 +25,7 @@ shares the directory, it runs in a copy, and run fetches the files that it write
 account has never had a cluster, --here starts a private one. See docs/jobs/results.md.
 
 run takes the flags of entropy submit. If the job has to wait, run prints the reason once.
+If the worker needs a while to download the job's files, run shows the progress.
 Ctrl-C sends SIGINT to the job. A second Ctrl-C cancels the job and waits for its processes
 to exit, and a third exits without waiting. If the control plane or the worker's agent
 restarts, run reconnects and loses nothing.
@@ -153,10 +155,11 @@ type runner struct {
 	tty           bool
 	console       bool // the job has an entropy.Console
 	stream        stream
-	raised        chan os.Signal // simulated signals raised by this process
-	lastInterrupt time.Time      // time of the last interrupt
-	interrupts    int            // number of interrupts so far
-	lostOutput    atomic.Bool    // a write to standard output failed
+	raised        chan os.Signal               // simulated signals raised by this process
+	lastInterrupt time.Time                    // time of the last interrupt
+	interrupts    int                          // number of interrupts so far
+	lostOutput    atomic.Bool                  // a write to standard output failed
+	download      atomic.Pointer[cli.Progress] // nil unless the worker is downloading the job's files
 }
 
 // explainWaitAfter is how long a job may wait before "entropy run" prints the reason.
@@ -223,7 +226,10 @@ func (r *runner) follow(ctx context.Context) (*entropy.Job, error) {
 // explainWait prints why the job has not started.
 func (r *runner) explainWait(ctx context.Context) {
 	x, err := r.service.Explain(ctx, r.id)
-	if err != nil || x.State == entropy.Running || x.State.Terminal() {
+	for err == nil && x.State == entropy.Assigned && retry.Sleep(ctx, explainWaitAfter) == nil { // a worker has begun to download its files
+		x, err = r.service.Explain(ctx, r.id)
+	}
+	if err != nil || ctx.Err() != nil || x.State == entropy.Running || x.State.Terminal() {
 		return
 	}
 	why := x.Summary
@@ -259,6 +265,7 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	if r.interrupts > 2 {
 		return cli.Outcome{Code: cli.Signaled{Signal: s}.ExitCode(), Message: fmt.Sprintf("job %s is still being canceled", r.id)}
 	}
+	r.download.Load().Clear()
 	r.a.Notef("canceling job %s; press Ctrl-C again to exit without waiting", r.id)
 	go r.cancel(ctx)
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
@@ -84,7 +85,7 @@ func (s *stream) close() {
 func (r *runner) attach(ctx context.Context) (*entropy.Job, error) {
 	for last := 0; ; {
 		stderr := struct{ io.Writer }{r.a.Stderr} // hide Close, or the tunnel would close stderr before the job's result is printed
-		peer := tunnel.New(tunnel.Config{Out: 1, In: []io.Writer{r.out(), stderr}, OnlyIn: true})
+		peer := tunnel.New(tunnel.Config{Out: 1, In: []io.Writer{r.out(), stderr}, OnlyIn: true, Download: r.showDownload, Connected: r.connected})
 		r.stream.mu.Lock()
 		r.stream.peer = peer
 		r.stream.mu.Unlock()
@@ -128,12 +129,15 @@ func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 			continue
 		}
 		p.OK()
-		if r.tty {
-			r.stream.raw(r.a.Stdin)
-			r.stream.resize(r.a.Stdin)
-		}
 		err = peer.Serve(conn)
-		if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !retry.Transient(err) {
+		r.endDownload()
+		// The job does not start without its client. A worker of an earlier release has no console for it during the
+		// download, and neither has one that lost the attempt.
+		if entropy.ErrorCode(err) == entropy.CodeNotFound && peer.Attempt() == 0 {
+			if ended, err := r.ended(ctx, p); err != nil || ended {
+				return errors.Join(err, errNoStreams)
+			}
+		} else if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !retry.Transient(err) {
 			return err
 		}
 		r.stream.cooked()
@@ -143,6 +147,26 @@ func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 		}
 	}
 }
+
+// connected hands the terminal over to the job. Until then, Ctrl-C cancels the job.
+func (r *runner) connected() {
+	r.endDownload()
+	if r.tty {
+		r.stream.raw(r.a.Stdin)
+		r.stream.resize(r.a.Stdin)
+	}
+}
+
+// showDownload shows how much of the job's files its worker has.
+func (r *runner) showDownload(d tunnel.Download) {
+	if r.download.Load() == nil && d.Done < d.Total {
+		r.a.Notef("worker %s is downloading the job's files (%s)", cli.Printable(d.Worker), human.Size(d.Total))
+		r.download.Store(r.a.NewLoggedProgress("downloaded", 0, d.Total))
+	}
+	r.download.Load().Set(d.Done, d.Total)
+}
+
+func (r *runner) endDownload() { r.download.Swap(nil).Clear() }
 
 // errNoStreams means that the job has ended and its worker has no streams left to attach to.
 var errNoStreams = errors.New("the job's streams are closed")
