@@ -65,5 +65,5 @@ func upload(ctx context.Context, service entropy.Service, dir string, o Options,
 	if err != nil {
 		return nil, nil, err
 	}
-	return &tree, s.Notes, nil
+	return &tree, append(s.Notes, s.GrowthNotes()...), nil
 }

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import io
 import json
+import logging
 import os
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import IO, Callable, NamedTuple
 
 from .errors import InvalidRequest, NotFound, Unavailable
 from .transport import Transport, route
+
+log = logging.getLogger("entropy_fabric")
 
 BATCH = 1000  # items of one call
 UPLOADERS = 4  # requests at a time
@@ -29,6 +33,7 @@ class Blob(NamedTuple):
     size: int
     local: str  # its file, or the directory that it was made from
     content: Callable[[], bytes] | None = None  # None: that of the file
+    may_grow: bool = False  # it is a project's file, whose first bytes are the content
 
 
 def _changed(local: str) -> InvalidRequest:
@@ -39,13 +44,60 @@ def _unreadable(local: str, e: OSError) -> InvalidRequest:
     return InvalidRequest(f"the input {local} cannot be read: {e.strerror or e}", "submit again when the file is readable", "invalid")
 
 
+@functools.lru_cache(maxsize=128)
+def _note_growth(local: str, size: int) -> None:
+    """The cache keeps each read of the file from repeating the note."""
+    log.warning("%s is still being written, and is shipped at the size that it had (%d bytes)", local, size)
+
+
+def _check_size(blob: Blob, f: IO[bytes]) -> None:
+    size = f.seek(0, os.SEEK_END)
+    if blob.may_grow and size > blob.size:
+        _note_growth(blob.local, blob.size)
+    elif size != blob.size:
+        raise _changed(blob.local)
+
+
+def _pieces(local: str, f: IO[bytes], size: int) -> Iterator[bytes]:
+    """Yields exactly the next size bytes of a file."""
+    while size:
+        piece = f.read(min(size, 1 << 16))
+        if not piece:
+            raise _changed(local)
+        size -= len(piece)
+        yield piece
+
+
+def _hash(local: str, size: int) -> str:
+    """Returns the hash of a file's first bytes."""
+    digest = hashlib.sha256()
+    with open(local, "rb", buffering=0) as f:
+        for piece in _pieces(local, f, size):
+            digest.update(piece)
+    return digest.hexdigest()
+
+
+def _growing_file(local: str) -> Blob:
+    """Hashes a file that is being written, at its current size. Two reads must agree, or it is being overwritten."""
+    try:
+        size = os.stat(local).st_size
+        sha256 = _hash(local, size)
+        if _hash(local, size) != sha256:
+            raise _changed(local)
+    except OSError as e:
+        raise _unreadable(local, e) from None
+    _note_growth(local, size)
+    return Blob(sha256, size, local, may_grow=True)
+
+
 def read_small(files: Iterable[Blob]) -> bytes:
     """Returns the contents of files, joined, if they still have their hashes."""
     parts = []
     for file in files:
         try:
             with open(file.local, "rb") as f:
-                parts.append(f.read(file.size + 1))
+                parts.append(f.read(file.size))
+                _check_size(file, f)
         except OSError as e:
             raise _unreadable(file.local, e) from None
         if hashlib.sha256(parts[-1]).hexdigest() != file.sha256:
@@ -100,16 +152,13 @@ class Hashes:
         """Returns the hash of a file. One that has just changed is not remembered, since it might
         change again within the same tick of the file system's clock."""
         def compute() -> str:
-            digest = hashlib.sha256()
             try:
-                with open(local, "rb", buffering=0) as f:
-                    while piece := f.read(min(info.st_size + 1, 1 << 20)):
-                        digest.update(piece)
+                sha256 = _hash(local, info.st_size)
                 if _stamp(os.stat(local)) != _stamp(info):
                     raise _changed(local)
             except OSError as e:
                 raise _unreadable(local, e) from None
-            return digest.hexdigest()
+            return sha256
 
         last = max(info.st_mtime_ns, info.st_ctime_ns)
         settled = self._began - last > (50_000_000 if last % 1_000_000_000 else 2_000_000_000)
@@ -133,8 +182,7 @@ def _put(transport: Transport, blob: Blob) -> None:
     generated = blob.content and blob.content()
     try:
         with open(blob.local, "rb") if generated is None else io.BytesIO(generated) as f:
-            if f.seek(0, os.SEEK_END) != blob.size:
-                raise _changed(blob.local)
+            _check_size(blob, f)
             if blob.size < RESUMABLE or not _resume(transport, blob, f):
                 _send(transport, route("/v1/blobs/{}", blob.sha256), blob, f, 0, None)
     except InvalidRequest as e:
@@ -161,5 +209,5 @@ def _resume(transport: Transport, blob: Blob, f: IO[bytes]) -> bool:
 def _send(transport: Transport, path: str, blob: Blob, f: IO[bytes], offset: int, query: dict[str, int] | None) -> bytes:
     f.seek(offset)
     head = {"Content-Type": "application/octet-stream", "Content-Length": str(blob.size - offset)}
-    with transport.open("PUT", path, f, query, head) as answer:
+    with transport.open("PUT", path, _pieces(blob.local, f, blob.size - offset), query, head) as answer:
         return answer.read()

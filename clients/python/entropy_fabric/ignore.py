@@ -22,6 +22,7 @@ class Rule(NamedTuple):
     negated: bool
     own: bool = False  # it is from an .entropyignore, so it takes precedence over all of Git's
     dotted: bool = False  # the pattern's last element starts with a dot
+    text: str = ""  # its line
 
 
 def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
@@ -39,6 +40,18 @@ def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
                 return rule
             git = rule
     return git
+
+
+def _matches_any_name(rule: Rule, path: str, is_directory: bool) -> bool:
+    """Reports whether a rule would match a path whatever its last element is, as data/* does."""
+    return match([rule], path[: path.rfind("/") + 1] + "\0" * 16, is_directory) is not None  # only a wildcard matches this name
+
+
+def _match_by_name(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
+    """Is like match, but skips the rules that match any name."""
+    while (rule := match(rules, path, is_directory)) and _matches_any_name(rule, path, is_directory):
+        rules = [other for other in rules if other is not rule]
+    return rule
 
 
 def in_directory(rules: list[Rule], directory: str, base: str) -> list[Rule]:
@@ -65,8 +78,7 @@ def inherited(directory: str) -> tuple[list[Rule], str]:
         ignored |= bool(rule and not rule.negated)
         prefix += name + "/"
     if ignored:
-        anything = prefix + "\0" * 16  # only a wildcard matches this name
-        rules = [rule for rule in rules if rule.negated or not match([rule], anything, True)]
+        rules = [rule for rule in rules if rule.negated or not _matches_any_name(rule, prefix, True)]
     return rules, prefix
 
 
@@ -111,9 +123,10 @@ def _parse(line: str, base: str) -> Rule | None:
     if not line or line[0] == "#":
         return None
     negated, directory_only = line[0] == "!", line[-1] == "/"
-    line = line.removeprefix("!").removesuffix("/")
+    text, line = line, line.removeprefix("!").removesuffix("/")
     dotted = line.rpartition("/")[2].startswith(".")
-    return Rule(re.compile(_translate(line.removeprefix("/")), re.DOTALL), base, "/" in line, directory_only, negated, dotted=dotted)
+    pattern = re.compile(_translate(line.removeprefix("/")), re.DOTALL)
+    return Rule(pattern, base, "/" in line, directory_only, negated, dotted=dotted, text=text)
 
 
 _NOTHING = "(?!)"  # a malformed pattern matches nothing, as in Git

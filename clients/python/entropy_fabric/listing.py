@@ -78,6 +78,17 @@ def _note_ignored(project: str, names: str) -> None:
     log.warning("project %s: ignore rules leave out %s", project, names)
 
 
+@functools.lru_cache(maxsize=128)
+def _note_exposed(project: str, line: str, names: str) -> None:
+    log.warning(
+        "project %s: the line %s in .entropyignore also uploads paths that other rules exclude, such as %s; "
+        "remove that line or narrow it to what the job needs, and change any credentials in those paths",
+        project,
+        line,
+        names,
+    )
+
+
 def _holds_fetched_copies(local: str, name: str) -> bool:
     """Reports whether an entry is a job-NUMBER.files directory that a fetch made."""
     if not re.fullmatch(r"job-[^/]*\.files", name):
@@ -102,6 +113,8 @@ class Listing:
         self._undecided: list[str] = []
         self._ignored: list[str] = []
         self._hidden: list[str] = []
+        self._exposed: list[str] = []  # what a line such as !/data/** ships although it is excluded by name
+        self._exposing = ""  # the first such line
         self._home = os.path.realpath(os.path.expanduser("~"))
         if set(self._links.values()) - {"ship", "keep"}:
             raise _invalid(f"invalid choice for links: {links!r}", 'use "ship", "keep" or {path: choice}')
@@ -118,6 +131,9 @@ class Listing:
         if self._hidden:
             log.warning("the hidden entries of your home directory are not shipped: %s; to ship one, add !PATH to .entropyignore",
                         _some(self._hidden))
+        if self._exposed:
+            hidden_first = sorted(self._exposed, key=lambda name: not posixpath.basename(name).startswith("."))
+            _note_exposed(self.local, self._exposing, _some(hidden_first))
         if submodules:
             log.warning("uninitialized submodules are shipped empty: %s; run git submodule update --init --recursive if the job needs them",
                         _some(submodules))
@@ -164,7 +180,9 @@ class Listing:
         hidden = at.local == self._home and d.name.startswith(".")  # such as .ssh, which a line like !*/ must not ship
         # Only an .entropyignore can bring back .git or an environment.
         if rule and (not rule.negated or (rule.own and (rule.dotted or not hidden))):
-            if not rule.negated and _CACHES.isdisjoint(name.split("/")):
+            if rule.negated:
+                self._check_exposure(at.rules, rule, name, is_directory)
+            elif _CACHES.isdisjoint(name.split("/")):
                 self._ignored.append(name)
             return not rule.negated
         if hidden:
@@ -176,6 +194,16 @@ class Listing:
             )
             return True
         return d.name == ".git" or _holds_fetched_copies(d.path, name)
+
+    def _check_exposure(self, rules: list[ignore.Rule], rule: ignore.Rule, name: str, is_directory: bool) -> None:
+        """Records a path that a rule of an .entropyignore ships without naming it."""
+        path = self._prefix + name
+        if (self._exposed and name.startswith(self._exposed[-1] + "/")) or not ignore._matches_any_name(rule, path, is_directory):
+            return
+        by_name = ignore._match_by_name(rules, path, is_directory)
+        if not by_name.negated if by_name else posixpath.basename(name) == ".git":
+            self._exposed.append(name)
+            self._exposing = self._exposing or rule.text
 
     def _add_file(self, local: str, name: str) -> None:
         info = os.stat(local)

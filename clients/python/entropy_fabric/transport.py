@@ -13,7 +13,7 @@ import socket
 import ssl
 import threading
 import time
-from typing import IO, Any, Callable, Dict, List, Mapping, Optional, Union
+from typing import IO, Any, Callable, Dict, Iterator, List, Mapping, Optional, Union
 from urllib.parse import quote, urlencode, urlsplit
 
 from . import attempt
@@ -127,7 +127,7 @@ class Transport:
                     log.warning("%s is responding again", self.server)
                 return answer
 
-    def open(self, method: str, path: str, body: Union[bytes, IO[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
+    def open(self, method: str, path: str, body: Union[bytes, IO[bytes], Iterator[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
              headers: Optional[Mapping[str, str]] = None, timeout: float = STALL_TIMEOUT) -> "Answer":
         """Sends one request once. The caller closes the answer."""
         if not self._located:
@@ -173,7 +173,7 @@ class Transport:
         finally:
             connection.close()
 
-    def _send(self, method: str, target: str, body: Union[bytes, IO[bytes], None], query: Optional[Mapping[str, Any]],
+    def _send(self, method: str, target: str, body: Union[bytes, IO[bytes], Iterator[bytes], None], query: Optional[Mapping[str, Any]],
               headers: Optional[Mapping[str, str]], timeout: float) -> "Answer":
         if query:
             target += "?" + urlencode([(k, v) for k, v in query.items() if v not in (None, "")], doseq=True)
@@ -198,7 +198,7 @@ class Transport:
                 answer = Answer(self, connection, connection.getresponse())
             except (OSError, http.client.HTTPException) as e:
                 connection.close()
-                if kept and isinstance(e, (ConnectionError, http.client.BadStatusLine)) and not hasattr(body, "read"):
+                if kept and isinstance(e, (ConnectionError, http.client.BadStatusLine)) and not (hasattr(body, "read") or isinstance(body, Iterator)):
                     continue  # it was closed while nobody used it
                 raise self._explain(e, sent, method != "GET") from e
             except BaseException:

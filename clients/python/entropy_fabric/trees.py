@@ -7,10 +7,12 @@ from __future__ import annotations
 import functools
 import hashlib
 import logging
+import os
 from typing import Any
 
 from . import _checkout
-from .content import Blob, Hashes, read_small
+from .content import Blob, Hashes, _growing_file, read_small
+from .errors import InvalidRequest
 from .listing import MAX_ENTRIES as MAX_ENTRIES
 from .listing import Entry as Entry
 from .listing import Links as Links
@@ -57,7 +59,7 @@ class Tree(Listing):
         if len(text) > MAX_MANIFEST:
             raise _invalid(f"the list of files in {self.local} is larger than {MAX_MANIFEST >> 20} MiB", "pack some into an archive")
         manifest = Blob(hashlib.sha256(text).hexdigest(), len(text), self.local, lambda: text)
-        named = {"path": self.name, "tree": manifest.sha256, "files": len(files), "size": size}
+        named = {"path": self.name, "tree": manifest.sha256, "files": len(files), "size": sum(b.size for b in blobs)}
         if self.project:
             modified = (e.info.st_mtime_ns if e.info else e.modified for e in self.entries if e.kind != "l")
             times = "".join(["entropy-times 1\n", *(f"{min(t, 2**63 - 1)}\n" for t in modified)]).encode()
@@ -67,6 +69,15 @@ class Tree(Listing):
             if git:
                 named["git_describe"] = git
         return named, [manifest, *blobs]
+
+    def _file(self, hashes: Hashes, local: str, info: os.stat_result) -> Blob:
+        """Hashes a file. If a project's file has changed since it was listed, it is taken as it is now."""
+        try:
+            return Blob(hashes.of_file(local, info), info.st_size, local, may_grow=self.project)
+        except InvalidRequest:
+            if not self.project:
+                raise
+        return _growing_file(local)
 
     def _pack(self, hashes: Hashes) -> tuple[list[str], list[list[Blob]]]:
         """Returns the manifest's entries, and the files of each blob. A pack ends where a file's
@@ -78,7 +89,7 @@ class Tree(Listing):
             if e.info is None:
                 lines.append(f"d {e.path}\n" if e.kind == "d" else f"l {e.path}\0{e.local}\n")
                 continue
-            file = Blob(hashes.of_file(e.local, e.info), e.info.st_size, e.local)
+            file = self._file(hashes, e.local, e.info)
             blob, offset = -1, 0
             if file.size >= LARGE_FILE:
                 blob = len(packs)

@@ -10,7 +10,7 @@ from unittest import mock
 
 from fabric import PATIENCE, PROGRAM, Fabric
 
-from entropy_fabric import Client, InvalidRequest, Job
+from entropy_fabric import Client, InvalidRequest, Job, trees
 
 lab: Fabric
 client: Client
@@ -190,6 +190,33 @@ class TestProjects(unittest.TestCase):
         with self.assertLogs("entropy_fabric", "WARNING"):
             job = client.submit(["find", ".", "-type", "f"], project=self.project)
         self.assertEqual(sorted(job.result(PATIENCE).split()), ["./data/set", "./wanted/pyvenv.cfg"])
+
+    def test_a_wildcard_that_ships_secrets_gets_a_warning(self) -> None:
+        self.write({".entropyignore": "!/data/\n!/data/**\n", ".gitignore": "data/\n.env\n"})
+        self.write({"data/a.csv": "", "data/.env": "", "data/set/.git/config": ""})
+        with self.assertLogs("entropy_fabric", "WARNING") as logs:
+            client.submit(["true"], project=self.project).wait(PATIENCE)
+        self.assertRegex(logs.output[0], r"the line !/data/\*\* .* such as data/.env, data/set/.git;")
+
+    def test_a_growing_file_is_shipped_at_the_size_that_it_had(self) -> None:
+        seal = trees.Tree.seal
+
+        def append(text):
+            with open(self.project / "log", "a") as f:
+                f.write(text)
+
+        def seal_while_writing(tree):
+            append("early")
+            sealed = seal(tree)
+            append("late")
+            return sealed
+
+        for size in 1, 2 << 20, 9 << 20:  # packed, alone and resumable
+            self.write({"log": "x" * size, "other": "file"})
+            with mock.patch.object(trees.Tree, "seal", seal_while_writing), self.assertLogs("entropy_fabric", "WARNING") as logs:
+                job = client.submit(["tail", "-c", "6", "log"], project=self.project)
+            self.assertEqual(job.result(PATIENCE), "xearly")
+            self.assertEqual(["log is still being written" in line for line in logs.output], [True])
 
     def test_a_sweep_is_fixed_retried_and_read(self) -> None:
         self.write(

@@ -29,6 +29,7 @@ var ignoreFiles = []string{".gitignore", ownIgnoreFile}
 
 // rule is one line of an ignore file; see gitignore(5).
 type rule struct {
+	text     string
 	pattern  *regexp.Regexp
 	base     string // the ignore file's directory, in [bytewise] form, with a final slash unless it is ""
 	anchored bool   // it matches the path below base, and not just the name
@@ -43,7 +44,11 @@ type rule struct {
 type rules []rule
 
 // match returns the highest-precedence rule that matches a path, or nil.
-func (rs rules) match(path string, dir bool) (git *rule) {
+func (rs rules) match(path string, dir bool) *rule {
+	return rs.matchExcept(path, dir, func(*rule) bool { return false })
+}
+
+func (rs rules) matchExcept(path string, dir bool, skip func(*rule) bool) (git *rule) {
 	path = bytewise(path)
 	name := path[strings.LastIndexByte(path, '/')+1:]
 	for i := len(rs) - 1; i >= 0; i-- {
@@ -51,7 +56,7 @@ func (rs rules) match(path string, dir bool) (git *rule) {
 		if r.anchored {
 			text = path[len(r.base):]
 		}
-		if (r.own || git == nil) && (dir || !r.dirOnly) && r.pattern.MatchString(text) {
+		if (r.own || git == nil) && (dir || !r.dirOnly) && r.pattern.MatchString(text) && !skip(r) {
 			if r.own {
 				return r
 			}
@@ -59,6 +64,22 @@ func (rs rules) match(path string, dir bool) (git *rule) {
 		}
 	}
 	return git
+}
+
+// matches reports whether r matches a path.
+func (r *rule) matches(path string, dir bool) bool { return rules{*r}.match(path, dir) != nil }
+
+// anyName is a name that only a wildcard matches.
+var anyName = strings.Repeat("\x00", 16)
+
+// matchesAnyName reports whether r would match a path whatever its last element is, as data/* does.
+func (r *rule) matchesAnyName(path string, dir bool) bool {
+	return r.matches(path[:strings.LastIndexByte(path, '/')+1]+anyName, dir)
+}
+
+// matchByName is like match, but skips the rules that match any name.
+func (rs rules) matchByName(path string, dir bool) *rule {
+	return rs.matchExcept(path, dir, func(r *rule) bool { return r.matchesAnyName(path, dir) })
 }
 
 // withFile returns rs extended by the rules in an ignore file, which need not exist.
@@ -126,8 +147,7 @@ func inheritedRules(dir string) (rs rules, prefix string, err error) {
 		prefix += name + "/"
 	}
 	if ignored {
-		anything := prefix + strings.Repeat("\x00", 16) // only a wildcard matches this name
-		rs = slices.DeleteFunc(rs, func(r rule) bool { return !r.negated && rules{r}.match(anything, true) != nil })
+		rs = slices.DeleteFunc(rs, func(r rule) bool { return !r.negated && r.matchesAnyName(prefix, true) })
 	}
 	return rs, prefix, nil
 }
@@ -139,6 +159,7 @@ func parseRule(line string) (r rule, ok bool) {
 	if line = line[:min(end+escaped, len(line))]; line == "" || line[0] == '#' {
 		return r, false
 	}
+	r.text = line
 	line, r.negated = strings.CutPrefix(line, "!")
 	line, r.dirOnly = strings.CutSuffix(line, "/")
 	r.anchored = strings.Contains(line, "/")

@@ -31,7 +31,8 @@ func newOmissions() omissions {
 }
 
 // noteOmissions warns of the hidden entries of a home directory, and of ignored files that Git tracks or that were fetched.
-func (w *walker) noteOmissions() {
+// The argument holds the rules from above the project.
+func (w *walker) noteOmissions(inherited rules) {
 	if len(w.hidden) > 0 {
 		w.Notes = append(w.Notes, "the hidden entries of your home directory are not shipped: "+human.Some(w.hidden, 3)+includeHint)
 	}
@@ -47,8 +48,13 @@ func (w *walker) noteOmissions() {
 	}
 	if len(w.lacking) > 0 {
 		dirs := slices.Sorted(maps.Keys(w.lacking))
-		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+
-			"; to ship those of one, add the lines !/"+dirs[0]+" and !/"+dirs[0]+"** to .entropyignore")
+		advice := "; to ship them, add lines such as !/" + literal(dirs[0]) + "*.EXTENSION to .entropyignore"
+		if lines := w.linesForDirectory(strings.TrimSuffix(dirs[0], "/"), inherited); len(lines) == 1 {
+			advice = "; to ship those of " + dirs[0] + ", add the line " + lines[0] + " to .entropyignore"
+		} else if len(lines) > 1 {
+			advice = "; to ship those of " + dirs[0] + ", add the lines " + strings.Join(lines, " and ") + " to .entropyignore"
+		}
+		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+advice)
 	}
 	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return
@@ -75,23 +81,6 @@ func (w *walker) overrule(name string) bool {
 		w.overruled[name] = true
 	}
 	return w.known[name]
-}
-
-// LinesToShip returns the lines of an .entropyignore that ship an ignored file, or none if Git's rules did not exclude it.
-func (s *Snapshot) LinesToShip(file string) []string {
-	top := ""
-	for name := file; name != "."; name = path.Dir(name) {
-		if _, ignored := s.gitIgnored[name]; ignored || s.overruled[name] {
-			top = name
-		}
-	}
-	switch top {
-	case "":
-		return nil
-	case file:
-		return []string{"!/" + file}
-	}
-	return []string{"!/" + top + "/", "!/" + top + "/**"}
 }
 
 const includeHint = "; to ship one, add !PATH to .entropyignore"

@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"io/fs"
@@ -19,8 +17,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/checkout"
-	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // What to do with a link that points outside a project.
@@ -68,13 +66,6 @@ type Snapshot struct {
 	members  [][]int  // the entries in each blob
 	hashes   *hashCache
 	held     atomic.Int64 // the total size of the file contents held in sources
-}
-
-// source locates a file's content, on disk or in memory.
-type source struct {
-	local   string
-	stamp   stamp
-	content []byte // nil if the file must be read again
 }
 
 // maxHeld is how many bytes of small files stay in memory between hashing and uploading.
@@ -138,7 +129,8 @@ func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, 
 	w.noteLFSPointers()
 	w.noteEmptySubmodules()
 	err = w.checkLinks()
-	w.noteOmissions()
+	w.noteOmissions(top.rules)
+	w.noteExposures()
 	return w.Snapshot, err
 }
 
@@ -154,8 +146,7 @@ func (s *Snapshot) Hash(ctx context.Context) error {
 	entries := s.manifest.Entries
 	err := tree.Parallel(ctx, len(entries), runtime.GOMAXPROCS(0), func(ctx context.Context, i int) (err error) {
 		if entries[i].Kind == tree.File {
-			entries[i].Modified = s.sources[i].stamp.modified
-			entries[i].SHA256, err = s.hashFile(ctx, &s.sources[i])
+			err = s.hashFile(ctx, &entries[i], &s.sources[i])
 		}
 		return err
 	})
@@ -170,54 +161,34 @@ func (s *Snapshot) Hash(ctx context.Context) error {
 	return err
 }
 
-func (s *Snapshot) hashFile(ctx context.Context, from *source) (string, error) {
-	return s.hashes.ofFile(from.stamp, func() (string, error) {
-		if from.stamp.size >= tree.LargeFile {
-			return hashLarge(ctx, from)
-		}
-		content, err := from.appendTo(nil)
-		if s.held.Add(from.stamp.size) <= maxHeld {
+// hashFile completes a file's entry. If a project's file has changed since it was listed, it is taken as it is now.
+func (s *Snapshot) hashFile(ctx context.Context, e *tree.Entry, from *source) (err error) {
+	e.SHA256, err = s.hashes.ofFile(from.stamp, func() (string, error) {
+		sum, content, err := from.hash(ctx)
+		if err = from.checkUnchanged(err); err == nil && s.held.Add(int64(len(content))) <= maxHeld {
 			from.content = content
 		}
-		return tree.Sum(content), err
+		return sum, err
 	})
-}
-
-// read calls f with the open file, and fails if the file is no longer the one that was listed.
-func (from *source) read(f func(io.Reader) error) error {
-	file, err := os.Open(from.local)
-	if err != nil {
-		return err
+	if from.mayGrow && entropy.ErrorCode(err) == entropy.CodeInvalid {
+		e.SHA256, err = from.hashGrowing(ctx)
 	}
-	defer file.Close()
-	err = f(file)
-	if info, statErr := file.Stat(); statErr != nil || stampOf(from.local, info) != from.stamp {
-		return cmp.Or(statErr, changed(from.local))
-	}
+	e.Size, e.Modified = from.stamp.size, from.stamp.modified
 	return err
 }
 
-func changed(name string) error {
-	return invalid("%s changed during the upload", name).WithHint("submit again when nothing is writing to the file")
-}
-
-// appendTo appends the content of a small file to b.
-func (from *source) appendTo(b []byte) ([]byte, error) {
-	if from.content != nil {
-		return append(b, from.content...), nil
+// GrowthNotes returns a warning about the files that were being written while they were read. Call it after the upload.
+func (s *Snapshot) GrowthNotes() []string {
+	var files []string
+	for i, e := range s.manifest.Entries {
+		if s.sources[i].grew {
+			files = append(files, e.Path+" ("+human.Size(e.Size)+")")
+		}
 	}
-	at := len(b)
-	b = append(b, make([]byte, from.stamp.size)...)
-	return b, from.read(func(r io.Reader) error { _, err := io.ReadFull(r, b[at:]); return err })
-}
-
-func hashLarge(ctx context.Context, from *source) (string, error) {
-	h := sha256.New()
-	err := from.read(func(r io.Reader) error {
-		_, err := hashcopy.Copy(io.Discard, h, &watched{Reader: r, ctx: ctx})
-		return err
-	})
-	return hex.EncodeToString(h.Sum(nil)), err
+	if len(files) == 0 {
+		return nil
+	}
+	return []string{"warning: files that are still being written are shipped at the size that they had: " + human.Some(files, 3)}
 }
 
 // HashFile returns the SHA-256 of a standalone regular file.
@@ -229,7 +200,10 @@ func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir stri
 	hashes.load()
 	defer hashes.save()
 	from := &source{local: local, stamp: stampOf(local, info)}
-	return hashes.ofFile(from.stamp, func() (string, error) { return hashLarge(ctx, from) })
+	return hashes.ofFile(from.stamp, func() (string, error) {
+		sum, _, err := from.hash(ctx)
+		return sum, from.checkUnchanged(err)
+	})
 }
 
 // Small files are concatenated into packs, whose boundaries depend only on content. A file's hash decides whether its
@@ -292,7 +266,7 @@ func (s *Snapshot) hashPack(i int) (err error) {
 func (s *Snapshot) packContent(i int) (content []byte, err error) {
 	content = make([]byte, 0, s.manifest.Blobs[i].Size)
 	for _, k := range s.members[i] {
-		if content, err = s.sources[k].appendTo(content); err != nil {
+		if content, err = s.sources[k].appendTo(content, s.manifest.Entries[k].SHA256); err != nil {
 			return nil, err
 		}
 	}
@@ -312,6 +286,8 @@ func (s *Snapshot) Tree() (entropy.Tree, []Blob, error) {
 		blob := Blob{SHA256: b.SHA256, Size: b.Size, Files: len(s.members[i]), Local: s.sources[s.members[i][0]].local}
 		if blob.Files > 1 {
 			blob.Local, blob.content = s.Dir, func() ([]byte, error) { return s.packContent(i) }
+		} else {
+			blob.source = &s.sources[s.members[i][0]]
 		}
 		blobs = append(blobs, blob)
 	}
@@ -331,6 +307,7 @@ type Blob struct {
 	Local  string // the local file or directory that the blob was made from
 
 	content func() ([]byte, error) // if nil, the content is read from Local
+	source  *source                // set if Local is a file of a snapshot
 }
 
 // with calls f with the blob's content.
@@ -347,8 +324,11 @@ func (b *Blob) with(f func(io.ReadSeeker) error) error {
 		return invalid("cannot upload an input: %v", err)
 	}
 	defer file.Close()
-	if info, err := file.Stat(); err != nil || info.Size() != b.Size {
+	switch info, err := file.Stat(); {
+	case err == nil && info.Size() > b.Size && b.source != nil && b.source.mayGrow:
+		b.source.grew = true // the control plane verifies the hash
+	case err != nil || info.Size() != b.Size:
 		return changed(b.Local)
 	}
-	return f(file)
+	return f(io.NewSectionReader(file, 0, b.Size))
 }

@@ -31,6 +31,7 @@ type walker struct {
 	inner     []string // paths of the links that stay inside
 	chosen    map[string]bool
 	omitted   int // see Options.Omit
+	exposed   exposures
 
 	lastTool struct { // see belongsToTool
 		name string
@@ -126,6 +127,7 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 		}
 		return true
 	case r != nil && r.own && (r.dotted || !hidden):
+		w.checkExposure(at.rules, r, name, dir)
 		return false
 	}
 	if path.Base(name) == ".git" || strings.HasPrefix(path.Base(name), slurm.LockPrefix) {
@@ -187,7 +189,7 @@ func (w *walker) addFile(local, name string) error {
 	case w.project && slices.ContainsFunc(slices.Concat(ownOutput(), w.options.JobOutput), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
 		w.notef("%s is not shipped: it is the output of this command or its job", name)
 	case info.Mode().IsRegular():
-		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info)})
+		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info), mayGrow: w.project})
 	case w.project:
 		w.notef("%s is not shipped: it is a socket, a pipe or a device", name)
 	default:

@@ -193,7 +193,7 @@ func (h *hereJob) checkArguments() error {
 
 func (h *hereJob) howToShip(name string) string {
 	lines := h.project[0].dir.LinesToShip(name)
-	if lines == nil {
+	if len(lines) == 0 {
 		return ""
 	}
 	return `; to ship it, run: printf '%s\n' '' ` + cli.ShellWords(lines) + " >> .entropyignore"

@@ -173,6 +173,7 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 		return nil
 	}
 	announce := slices.ContainsFunc(files, func(f inputFile) bool { return f.project })
+	defer files.noteGrowth(a)
 	return p.Do(ctx, func() (err error) {
 		missing, err := snapshot.Missing(ctx, service, blobs)
 		if err != nil || len(missing) == 0 {
@@ -190,8 +191,17 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 			announce = false
 			a.Notef("uploading %s that the control plane does not have yet", human.Size(size))
 		}
-		bar := a.NewProgress(count, size)
+		bar := a.NewLoggedProgress("uploaded", count, size)
 		defer bar.Clear()
 		return snapshot.Upload(ctx, service, missing, bar.Add)
 	})
+}
+
+// noteGrowth names the project's files that were being written during the upload.
+func (files Files) noteGrowth(a *cli.App) {
+	if i := slices.IndexFunc(files, func(f inputFile) bool { return f.project }); i >= 0 {
+		for _, note := range files[i].dir.GrowthNotes() {
+			a.Notef("%s", cli.Printable(note))
+		}
+	}
 }
