@@ -15,7 +15,7 @@ import (
 )
 
 // Releases are the commits of the earlier releases, the oldest first.
-var Releases = []string{"9d1e97c", "38b9197", "fcf6d0ad", "22915cdb"}
+var Releases = []string{"9d1e97c", "38b9197", "fcf6d0ad", "22915cdb", "21996191"}
 
 // ErrNoHistory means that a release cannot be built because its commit is not available.
 var ErrNoHistory = errors.New("an earlier release cannot be built without the git history; run git fetch --unshallow in a clone")
