@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/fleet"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // Workers implements entropy.Service.
@@ -36,6 +37,8 @@ func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 	if !ok {
 		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
 	}
+	was, _ := s.registry.Info(id)
+	resumes := mode == entropy.WorkerResume || mode == evacuation.End && was.EvacuateBy != nil
 	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
 	if err == nil && !done {
 		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: entropy.PrincipalFrom(ctx).String()}).Await(ctx)
@@ -45,7 +48,7 @@ func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 		return entropy.WorkerInfo{}, err
 	}
 	info, _ := s.registry.Info(id)
-	if mode == entropy.WorkerResume && !done && s.cfg.Resumed != nil {
+	if resumes && !done && s.cfg.Resumed != nil {
 		if op.Device == "" {
 			s.cfg.Resumed(id, nil)
 		} else if gpu, err := info.Device(op.Device); err == nil {

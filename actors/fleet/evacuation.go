@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // maxWarnings limits the number of warnings kept per worker.
@@ -52,21 +53,21 @@ type eventReader interface {
 
 // markEvacuated returns the events for a change of mode while an operator's evacuation lasts. An evacuation is stored as
 // a drain with a deadline, so only the events show whether the worker was also drained for another reason.
-func (s *Session) markEvacuated(w *entropy.Worker, event string, op entropy.Operation, now time.Time) ([]entropy.WorkerEvent, error) {
+func (s *Session) markEvacuated(w *entropy.Worker, mode entropy.WorkerMode, op entropy.Operation, now time.Time) ([]entropy.WorkerEvent, error) {
 	drain := func(reason string, deadline *time.Time) entropy.WorkerEvent {
 		events := (&entropy.Worker{State: w.State}).Mark(entropy.WorkerDrained, reason, op, now)
 		events[0].Attrs.EvacuateBy = deadline
 		return events[0]
 	}
-	switch event {
-	case entropy.WorkerDrained: // record the drain, and continue the evacuation
+	switch {
+	case mode == entropy.WorkerDrain: // record the drain, and continue the evacuation
 		return []entropy.WorkerEvent{drain(op.Reason, nil), drain(w.Reason, w.EvacuateBy)}, nil
-	case entropy.WorkerResumed:
+	case mode == evacuation.End, mode == entropy.WorkerResume && w.Quarantined:
 		if reason, aside, err := s.setAside(w); aside || err != nil {
 			return []entropy.WorkerEvent{drain(reason, nil)}, err // end only the evacuation
 		}
 	}
-	return w.Mark(event, op.Reason, op, now), nil
+	return w.Mark(modeEvents[mode], op.Reason, op, now), nil
 }
 
 // setAside reports whether a worker was drained or quarantined since it was last resumed, not counting evacuations. It

@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // mark is a change of the worker's state that the session initiates itself.
@@ -238,6 +239,7 @@ var modeEvents = map[entropy.WorkerMode]string{
 	entropy.WorkerDrain:      entropy.WorkerDrained,
 	entropy.WorkerEvacuate:   entropy.WorkerDrained,
 	entropy.WorkerResume:     entropy.WorkerResumed,
+	evacuation.End:           entropy.WorkerResumed,
 	entropy.WorkerQuarantine: entropy.WorkerWasQuarantined,
 	jobs.WorkerForget:        jobs.WorkerDeviceRemoved,
 }
@@ -250,14 +252,19 @@ func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es
 	case w.State == "":
 		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeNotFound, "worker %s not found", w.ID).WithHint("list workers with entropy workers")}
 	}
-	events := w.Mark(event, m.Op.Reason, m.Op, now)
+	var events []entropy.WorkerEvent
 	var err error
-	if m.Mode == entropy.WorkerEvacuate {
+	switch {
+	case m.Mode == entropy.WorkerEvacuate:
 		events, err = w.Evacuate(m.Op, now)
-	} else if m.Op.Device != "" || m.Mode == jobs.WorkerForget {
+	case m.Mode == evacuation.End && m.Op.Device != "":
+		err = entropy.Errorf(entropy.CodeInvalid, "a single GPU has no evacuation to end").WithHint("resume the GPU instead")
+	case m.Op.Device != "" || m.Mode == jobs.WorkerForget:
 		events, err = w.MarkDevice(m.Mode, m.Op, now)
-	} else if w.EvacuateBy != nil {
-		events, err = s.markEvacuated(w, event, m.Op, now)
+	case w.EvacuateBy != nil:
+		events, err = s.markEvacuated(w, m.Mode, m.Op, now)
+	case m.Mode != evacuation.End:
+		events = w.Mark(event, m.Op.Reason, m.Op, now)
 	}
 	if err != nil {
 		return &appended{reply: reply, err: err}

@@ -131,7 +131,7 @@ type WorkerMode string
 // The modes of a worker.
 const (
 	WorkerDrain      WorkerMode = "drain"      // finish running jobs and accept no new ones
-	WorkerResume     WorkerMode = "resume"     // end an evacuation if there is one, or else a drain or quarantine
+	WorkerResume     WorkerMode = "resume"     // end a drain, evacuation or quarantine; if quarantined and evacuated, only the evacuation
 	WorkerQuarantine WorkerMode = "quarantine" // like drain, for a worker that is suspected to be faulty
 	WorkerEvacuate   WorkerMode = "evacuate"   // like drain, but hand back jobs that do not finish within Operation.Within
 	WorkerForget     WorkerMode = "forget"     // remove the missing GPUs in Operation.Device, a comma-separated list

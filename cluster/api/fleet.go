@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 func (s *Server) listWorkers(w *response, r *http.Request) error {
@@ -28,7 +29,7 @@ func (s *Server) setWorker(w *response, r *http.Request) error {
 	if err := entropy.ValidateID("worker name", name); err != nil {
 		return err
 	}
-	modes := []entropy.WorkerMode{entropy.WorkerDrain, entropy.WorkerResume, entropy.WorkerQuarantine, entropy.WorkerEvacuate, jobs.WorkerForget}
+	modes := []entropy.WorkerMode{entropy.WorkerDrain, entropy.WorkerResume, entropy.WorkerQuarantine, entropy.WorkerEvacuate, evacuation.End, jobs.WorkerForget}
 	if !slices.Contains(modes, mode) {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, evacuate, resume, quarantine or forget")
 	}

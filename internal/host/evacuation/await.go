@@ -12,6 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
+// End is the mode that ends an operator's evacuation, but no drain or quarantine. It does nothing to a worker that is not evacuated.
+const End entropy.WorkerMode = "end-evacuation"
+
 const (
 	pollInterval = 200 * time.Millisecond
 	// reportSlack is how long after the deadline the worker's last report may take.

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // Service is the part of [entropy.Service] that this package uses.
@@ -79,8 +80,8 @@ func Register(to executor.Registry, conf Config) error {
 		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
 		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
 		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
-		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("ends a worker's evacuation, or else its drain or quarantine", worker,
-			"only_evacuation boolean do nothing unless the worker is evacuated")},
+		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("ends a worker's drain and evacuation, or its quarantine", worker,
+			"only_evacuation boolean end only an evacuation, and keep a drain or quarantine")},
 		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
 			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
 		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
@@ -336,23 +337,29 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 		if args.WorkerID, err = workerOf(t, args.WorkerID); err != nil {
 			return nil, err
 		}
-		if args.OnlyEvacuation {
-			if evacuated, err := h.isEvacuated(ctx, args.WorkerID); err != nil {
-				return nil, err
-			} else if !evacuated {
-				return map[string]any{"worker_id": args.WorkerID, "note": "it is not evacuated, so nothing was changed"}, nil
-			}
+		evacuated, err := h.isEvacuated(ctx, args.WorkerID) // without only_evacuation, it only decides the note
+		send := mode
+		switch {
+		case !args.OnlyEvacuation:
+		case err != nil:
+			return nil, err
+		case !evacuated:
+			return map[string]any{"worker_id": args.WorkerID, "note": "it is not evacuated, so nothing was changed"}, nil
+		case mode == entropy.WorkerResume:
+			send = evacuation.End
 		}
 		if t.DryRun() {
 			return map[string]any{"would": mode, "worker_id": args.WorkerID}, nil
 		}
-		w, err := h.Service.SetWorker(ctx, args.WorkerID, mode, op(t, string(mode)))
+		w, err := h.Service.SetWorker(ctx, args.WorkerID, send, op(t, string(send)))
 		if err != nil {
 			return nil, fmt.Errorf("worker %s: %w", args.WorkerID, err)
 		}
 		result := map[string]any{"worker_id": args.WorkerID, "mode": mode, "running": w.Running}
 		if mode == entropy.WorkerResume && w.Draining {
 			result["note"] = "its evacuation has ended, but it stays drained or quarantined"
+		} else if send == entropy.WorkerResume && evacuated {
+			result["note"] = "its evacuation has ended, and so has any drain"
 		}
 		return result, nil
 	}

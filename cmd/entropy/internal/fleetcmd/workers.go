@@ -148,8 +148,13 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason, Device: gpu}
 		var info entropy.WorkerInfo
+		resumes, evacuated := mode == entropy.WorkerResume && gpu == "", false
 		p := a.NewPatience(cli.SendPatience)
 		err = p.Do(ctx, func() (err error) {
+			if resumes && !evacuated {
+				workers, _ := service.Workers(ctx) // the list only decides a note
+				evacuated = slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return string(w.ID) == args[0] && w.EvacuateBy != nil })
+			}
 			info, err = service.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
 			return err
 		})
@@ -159,11 +164,8 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		if err != nil {
 			return err
 		}
-		if mode == entropy.WorkerResume && gpu == "" && info.Draining {
-			a.Notef("the evacuation has ended, but %[1]s was also drained or quarantined; to end that too, run: entropy worker resume %[1]s", info.ID)
-		}
-		if mode == entropy.WorkerResume && gpu == "" && info.Evacuating != "" {
-			a.Notef("%s stays evacuated until its own reason ends: %s; its owner can end a reclaim there with --end", info.ID, cli.Printable(info.Evacuating))
+		if resumes {
+			noteResumed(a, &info, evacuated)
 		}
 		return a.One(info, func() error {
 			if d, err := info.Device(gpu); gpu != "" && err == nil {
@@ -172,4 +174,16 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 			return a.Printf("%s  %s, %d running\n", info.ID, WorkerState(&info.Worker), info.Running)
 		})
 	})
+}
+
+// noteResumed says what a resume has ended, and what still keeps the worker out of service.
+func noteResumed(a *cli.App, w *entropy.WorkerInfo, wasEvacuated bool) {
+	if w.Draining { // it is quarantined, or the control plane is of release 0.5.0
+		a.Notef("the evacuation has ended, but %[1]s was also drained or quarantined; to end that too, run: entropy worker resume %[1]s", w.ID)
+	} else if wasEvacuated {
+		a.Notef("the evacuation of %s has ended, and so has any drain", w.ID)
+	}
+	if w.Evacuating != "" {
+		a.Notef("%s stays evacuated until its own reason ends: %s; its owner can end a reclaim there with --end", w.ID, cli.Printable(w.Evacuating))
+	}
 }
