@@ -38,7 +38,7 @@ func TestDifference(t *testing.T) {
 		{"T09", "T00", true, "ts"}, {"jan", "feb", true, ""}, {"jan", "feb", false, "source.system"}, {"jan:all", "order:7", true, "entity_id"},
 		{`"step":"sent"`, "", true, "tags.step"}, {"sent", "other", false, ""}, {"41", "42", false, ""},
 	} {
-		got := Difference(Version{Body: []byte(stored)}, Version{Body: []byte(strings.ReplaceAll(stored, c.from, c.to))}, c.anySource)
+		got := Difference(Version{Body: []byte(stored)}, Version{Body: []byte(strings.ReplaceAll(stored, c.from, c.to))}, Tolerance{Source: c.anySource})
 		if field, _, _ := strings.Cut(got, " "); field != c.want {
 			t.Errorf("%+v: %q", c, got)
 		}
@@ -96,6 +96,34 @@ func TestOnlyWithdrawnFindingsAreRepeats(t *testing.T) {
 	} {
 		if audit.MarkRepeat(e, now); Repeats(e, time.Hour) != want {
 			t.Errorf("%s, caused by %s: want repeat = %t, got the tags %v", e.EntityID, e.CausationID, want, e.Tags)
+		}
+	}
+}
+
+// proves P-4 (upgrades): a record is not different because this release reads more from it, but a replacement still overwrites it.
+func TestDifferenceOfReadings(t *testing.T) {
+	for _, c := range []struct {
+		id, was, is string
+		same        bool
+	}{
+		{"item-1", `{}`, `{"latency_sec":1,"duration_ms":2,"value":3}`, true},
+		{"item-1", `{"value":"high","latency_ms":"none"}`, `{"value":3}`, true},
+		{"item-1", `{"duration_ms":1}`, `{"duration_ms":2}`, false},
+		{"item-1", `{}`, `{"value":3,"zone":"a"}`, false},
+		{"key-1", `{}`, `{"value":3}`, false},
+		{"change-1", `{"a":"BNI=","b":["/w==","AA=="],"c":{"scale":-2,"value":"AQ=="}}`, `{"a":12.34,"b":[-0.01,0.00],"c":100}`, true},
+		{"change-1", `{"a":"BNI="}`, `{"a":12.35}`, false},
+		{"change-1", `{"a":"BNI="}`, `{}`, false},
+		{"own-1", `{"a":"BNI="}`, `{"a":12.34}`, false},
+	} {
+		version := func(attrs string) Version {
+			return Version{Body: []byte(`{"id":"` + c.id + `","attrs":` + attrs + `}`)}
+		}
+		if got := Difference(version(c.was), version(c.is), Tolerance{Measures: true, Decimals: true}); (got == "") != c.same {
+			t.Errorf("%+v: %q", c, got)
+		}
+		if Difference(version(c.was), version(c.is), Tolerance{}) == "" {
+			t.Errorf("%+v: no difference without a tolerance", c)
 		}
 	}
 }

@@ -14,18 +14,18 @@ import (
 // comparison describes how an observation differs from the stored event with its ID, or returns "".
 type comparison func(s *stored, o *entropy.Observation) string
 
-func compareAt(at time.Time, anySource bool) comparison {
+func compareAt(at time.Time, ignore imports.Tolerance) comparison {
 	return func(s *stored, o *entropy.Observation) string {
 		if s.id != o.Event.ID { // it was recognized by its former ID
 			return ""
 		}
-		return imports.Difference(imports.Version{Body: s.body, Received: time.UnixMicro(s.received)}, imports.Version{Body: o.Body, Received: at}, anySource)
+		return imports.Difference(imports.Version{Body: s.body, Received: time.UnixMicro(s.received)}, imports.Version{Body: o.Body, Received: at}, ignore)
 	}
 }
 
 // Differences implements [imports.Recorder].
 func (s *importStore) Differences(ctx context.Context, at time.Time, obs []entropy.Observation) ([]string, error) {
-	found, differs := make([]string, len(obs)), compareAt(at, false)
+	found, differs := make([]string, len(obs)), compareAt(at, imports.Tolerance{})
 	return found, s.l.write(ctx, func(tx *sql.Tx) error { // the index of IDs belongs to the writer
 		rowOf, err := s.l.ids.seek(ctx, tx, soughtIDs(obs)...)
 		if err != nil {

@@ -142,7 +142,8 @@ func (s *importStore) RecordImport(ctx context.Context, id int64, at time.Time, 
 			err = newChunk(id, obs, dead).stage(ctx, tx, id)
 		default:
 			if letters, err = storeDeadLetters(ctx, tx, id, at, dead); err == nil {
-				results, err = s.l.insertFor(ctx, tx, id, at, obs, compareAt(at, m.DefaultSource))
+				ignore := imports.Tolerance{Source: m.DefaultSource, Measures: m.Mapping[imports.Detected] != "", Decimals: true}
+				results, err = s.l.insertFor(ctx, tx, id, at, obs, compareAt(at, ignore))
 			}
 		}
 		if err != nil {

@@ -43,7 +43,7 @@ func (l *Ledger) rewind(ctx context.Context, tx *sql.Tx, at time.Time, old, fres
 	audit := imports.RemovedAttrs{By: entropy.PrincipalFrom(ctx).String(), File: cmp.Or(old, fresh).File}
 	if fresh != nil {
 		audit.ReplacedBy, plan.merges = fresh.ID, old == nil
-		if err := plan.addOverwritten(ctx, tx, &l.ids, fresh.ID, compareAt(at, fresh.DefaultSource)); err != nil {
+		if err := plan.addOverwritten(ctx, tx, &l.ids, fresh.ID, compareAt(at, imports.Tolerance{Source: fresh.DefaultSource})); err != nil {
 			return c, err
 		}
 	}

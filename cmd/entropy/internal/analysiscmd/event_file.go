@@ -45,6 +45,7 @@ type eventFile struct {
 	previous    records.Event
 	discarded   int
 	unfinished  unfinishedRows
+	unmeasured  unmeasuredRows
 	backward    backwardRows
 	sorter      records.Sorter
 	first, last time.Time // the span of the sorted events
@@ -206,6 +207,9 @@ func (f *eventFile) event(rec records.Record) *records.Event {
 		return e
 	}
 	o, kept, err := f.normalize(rec.Data, e.Equal)
+	if err != nil && f.readsUnmeasured(rec) {
+		o, kept, err = f.normalizeUnmeasured(e, err)
+	}
 	c := &f.look.columns
 	if !f.raw && (err != nil && c.isUnfinished(rec) || err == nil && c.isDatedByEnd() && isImpossibleEnd(o.Event.TS, f.now)) {
 		f.noteUnfinished(rec)

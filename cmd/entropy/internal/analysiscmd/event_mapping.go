@@ -188,12 +188,15 @@ func (f *eventFile) chooseColumns() error {
 		return err
 	}
 	l.columns, l.times, l.mapped = c, config.Times, true
+	if err := f.allowUnmeasured(config); err != nil {
+		return err
+	}
 	l.assumed = f.assumptions(config)
 	if err := l.checkOrder(f.rules, f.now); err != nil || len(l.sample) == 0 || f.quiet != nil && f.format != records.CSV {
 		return err // the later objects of an open pipe may have other fields
 	}
 	if finished := slices.DeleteFunc(slices.Clone(l.sample), c.isUnfinished); len(finished) > 0 {
-		if _, _, err := f.normalize(finished[0].Data, 0); err != nil && f.understood() == 0 {
+		if _, _, err := f.normalize(finished[0].Data, 0); err != nil && f.understood() == 0 && !slices.ContainsFunc(finished, f.readsUnmeasured) {
 			return cmp.Or(unknown, error(cli.Usagef("%s: %v", f.name, err).
 				WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")))
 		}

@@ -250,6 +250,7 @@ func importGroup(ctx context.Context, a *cli.App, in cli.Client, files []*eventF
 		total.Discarded, err = total.Discarded+f.discarded, cmp.Or(err, f.cut)
 		total.Unfinished += f.unfinished.count
 		f.warnBackward()
+		f.warnUnmeasured()
 		if last := cmp.Or(f.last, f.previous.At); last.After(a.Now().Add(toleratedSkew)) {
 			a.Notef("%s has times in the future, up to %s; those events are not analyzed; check the time column, and the zone (--times zone=ZONE)",
 				f.name, cli.Stamp(&last))

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/analysis/imports"
 )
 
 // source returns the name that the file's series get: that of --source, or else the file's.
@@ -35,6 +36,12 @@ func (f *eventFile) sourceExists() bool {
 // isTable reports whether the file is mapped by its columns, rather than by rules.
 func (f *eventFile) isTable() bool { return !f.raw && f.look.columns.time != "" }
 
+// detectsMeasures reports whether a table's outcome, duration and value are extras that the user did not ask for. The import
+// must then not fail because of them. With a key, they are all that is stored.
+func (f *eventFile) detectsMeasures() bool {
+	return f.o.columns.measures == (measures{}) && f.look.columns.key == ""
+}
+
 // spec describes the file, whose mapping has been detected, as an import.
 func (f *eventFile) spec() analysis.ImportSpec {
 	s := analysis.ImportSpec{File: filepath.Base(f.name), Source: f.o.source, Columns: f.look.names}
@@ -44,6 +51,9 @@ func (f *eventFile) spec() analysis.ImportSpec {
 	if l := f.look; f.isTable() {
 		s.Mapping = l.columns.byUse()
 		s.Mapping["key"] = l.columns.key
+		if f.detectsMeasures() {
+			s.Mapping[imports.Detected] = "outcome,duration,value"
+		}
 		for key, setting := range timeSettings(&l.times) {
 			s.Mapping[key] = cmp.Or(f.o.times[key], *setting)
 		}
