@@ -19,9 +19,8 @@ const (
 	RetryWait = 30 * time.Second
 	// LongestWait is the longest that a job waits for a preferred worker that is busy.
 	LongestWait = 6 * time.Hour
-	// restartWait is how long the last attempt of an actor job waits for a disconnected worker to return, before it
-	// runs on the worker that it has already failed on.
-	restartWait = 10 * time.Minute
+	// secondWorkerWait replaces RetryWait for an attempt whose failure would reject a message; see needsSecondWorker.
+	secondWorkerWait = 10 * time.Minute
 )
 
 // These codes explain why a job is kept away from a worker that has room for it.
@@ -101,14 +100,16 @@ func (n *node) holds(g *group) bool {
 }
 
 // needsSecondWorker reports whether a stateful actor has one attempt left, and has failed on only one worker. Another
-// failure would reject a message or end the actor, although that worker may be at fault.
+// failure would reject a message or end the actor, although that worker may be at fault. A persistent actor risks
+// neither, because it is held and keeps retrying.
 func needsSecondWorker(j *entropy.Job) bool {
-	return j.ActorRecord().Stateful && j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts) && len(j.FailedOn()) == 1
+	return j.ActorRecord().Stateful && !j.Spec.Persistent &&
+		j.Failures+1 >= cmp.Or(j.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts) && len(j.FailedOn()) == 1
 }
 
 // prefersOther reports whether the retry e, having failed on worker n, should keep waiting for another worker. It
-// normally waits for RetryWait. It waits up to LongestWait in two cases: needsSecondWorker is true for it, or similar
-// jobs keep failing on n while another worker is running jobs of the same name or array.
+// waits for RetryWait, or for secondWorkerWait if needsSecondWorker is true for it. It waits up to LongestWait only if
+// similar jobs keep failing on n while another worker is running jobs of the same name or array.
 func (p *Planner) prefersOther(n *node, e entry) bool {
 	g := e.group
 	if !slices.Contains(g.failedOn, n.worker.ID) {
@@ -118,9 +119,9 @@ func (p *Planner) prefersOther(n *node, e entry) bool {
 	if g.nodes != nil {
 		return p.prefersOtherHosts(e, waited)
 	}
-	if g.patient && waited < LongestWait.Seconds() {
+	if g.patient && waited < secondWorkerWait.Seconds() {
 		return slices.ContainsFunc(p.nodes, func(o *node) bool { // wait even for a worker that is drained, unfit or restarting
-			present := o.worker.State == entropy.WorkerAlive || p.now-o.absent < restartWait.Seconds()
+			present := o.worker.State == entropy.WorkerAlive || p.now-o.absent < secondWorkerWait.Seconds()
 			return o != n && present && o.able.has(g.index) && o.suspicion(g) == nil
 		})
 	}
@@ -203,8 +204,8 @@ func (x *explainer) withheld(n *node) bool {
 			w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
 	default:
 		if x.g.patient {
-			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f hours for a slot on another worker, "+
-				"or %.0f minutes if all others are disconnected", w.ID, LongestWait.Hours(), restartWait.Minutes())
+			x.add(code, "", "it has failed only on worker %s, so its last attempt waits up to %.0f minutes for another worker, "+
+				"because one more failure would reject a message or end the actor", w.ID, secondWorkerWait.Minutes())
 			break
 		}
 		x.add(code, "", "it failed or was refused on worker %s and waits a limited time for another worker", w.ID)

@@ -116,7 +116,7 @@ func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
 		waited time.Duration
 		runs   bool
 	}{
-		"one worker": {"a", time.Hour, false}, "at the limit": {"a", planner.LongestWait, true}, "two workers": {"b", planner.RetryWait, true},
+		"one worker": {"a", 9 * time.Minute, false}, "at the limit": {"a", 10 * time.Minute, true}, "two workers": {"b", planner.RetryWait, true},
 	} {
 		y := newYard(t, "a", "b", "busy")
 		y.submit(1, entropy.JobSpec{})
@@ -134,29 +134,87 @@ func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
 	}
 }
 
-func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
-	y := newYard(t, "a")
-	b := entropy.Worker{ID: "b", State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}, Draining: true}
-	y.SetWorker(new(b))
-	y.submit(1, entropy.JobSpec{Actor: true})
-	for range entropy.DefaultMaxAttempts - 1 {
+// failTwice submits a job that fails twice on worker a. An actor loads its state first.
+func (y *yard) failTwice(s entropy.JobSpec) {
+	y.submit(1, s)
+	for range 2 {
+		y.now = y.now.Add(planner.RetryWait)
 		id := y.claim("a")
-		y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+		if s.Actor {
+			y.do(y.jobs[id], entropy.ReadMail{AssignmentID: y.jobs[id].Lease.AssignmentID, State: true})
+		}
 		y.fail(id)
 	}
-	y.now = y.now.Add(time.Hour)
-	y.gets("a", false, "beside a drained worker")
+}
+
+func actorWorker(id entropy.WorkerID) *entropy.Worker {
+	return &entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 1, Labels: map[string]string{entropy.LabelActors: "yes"}}
+}
+
+func (y *yard) drain(id entropy.WorkerID) {
+	w := actorWorker(id)
+	w.Draining = true
+	y.SetWorker(w)
+}
+
+func (y *yard) lose(id entropy.WorkerID) {
+	w := actorWorker(id)
+	w.State = entropy.WorkerLost
+	y.SetWorker(w)
+}
+
+func (y *yard) quarantine(id entropy.WorkerID) {
+	w := actorWorker(id)
+	w.Restrictions = []entropy.Restriction{{Kind: entropy.RestrictQuarantined, Tenant: entropy.DefaultTenant, Until: y.now}}
+	y.SetWorker(w)
+}
+
+func TestHowLongALastAttemptWaitsBesideItsIdleWorker(t *testing.T) {
+	for second, c := range map[string]struct {
+		prepare          func(*yard)
+		usual, rejecting time.Duration
+	}{
+		"busy":        {func(y *yard) { y.submit(1, entropy.JobSpec{}); y.claim("b") }, planner.RetryWait, 10 * time.Minute},
+		"drained":     {func(y *yard) { y.drain("b") }, 0, 10 * time.Minute},
+		"quarantined": {func(y *yard) { y.quarantine("b") }, 0, 0},
+		"long gone":   {func(y *yard) { y.lose("b"); y.now = y.now.Add(time.Hour) }, 0, 0},
+	} {
+		for kind, spec := range map[string]entropy.JobSpec{"job": {}, "actor": {Actor: true}, "persistent actor": {Actor: true, Persistent: true}} {
+			t.Run(second+"/"+kind, func(t *testing.T) {
+				y, wait := newYard(t, "a", "b"), c.usual
+				if kind == "actor" {
+					wait = c.rejecting
+				}
+				c.prepare(y)
+				y.failTwice(spec)
+				if end := y.now.Add(wait); wait > 0 {
+					y.now = end.Add(-5 * time.Second)
+					y.gets("a", false, "just before the limit")
+					y.now = end
+				}
+				y.gets("a", true, "after "+wait.String())
+			})
+		}
+	}
+}
+
+func TestAnActorWaitsForADrainedSecondWorker(t *testing.T) {
+	y := newYard(t, "a")
+	y.drain("b")
+	y.failTwice(entropy.JobSpec{Actor: true})
+	y.now = y.now.Add(time.Minute)
 	y.suspect("elsewhere")
 	y.gets("a", false, "after failures on a third worker have regrouped the queue")
 	if hurdles, _ := y.Explain("j000", y.now); hurdles[len(hurdles)-1].Fix != "entropy worker resume b" {
 		t.Errorf("explained as %v", hurdles)
 	}
-	b.State = entropy.WorkerLost
-	y.SetWorker(&b)
-	y.now = y.now.Add(9 * time.Minute)
+	y.lose("b")
+	y.now = y.now.Add(8 * time.Minute)
 	y.gets("a", false, "while the other worker may be restarting")
-	y.now = y.now.Add(2 * time.Minute)
-	y.gets("a", true, "as the only connected worker")
+	y.drain("b")
+	y.quarantine("a")
+	y.now = y.now.Add(time.Hour)
+	y.gets("a", false, "once its own worker is known to be broken")
 }
 
 func TestExplainNamesADrainedWorkerBesideAQuarantinedOne(t *testing.T) {
