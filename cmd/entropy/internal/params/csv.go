@@ -17,9 +17,15 @@ var (
 	notInName     = lazyregexp.New(`[^\pL\pN_]+`)
 	annotation    = lazyregexp.New(`^(?i)((grand )?totals?|sum|average|-):?$|^[\[(][^\d\])]{1,12}[\])]$`) // such as Total or (ms)
 	decimalComma  = lazyregexp.New(`^-?[\d.]+,\d+([eE][-+]?\d+)?$`)
+	spacedCells   = lazyregexp.New(`^"[^"]*" +[^\s,;|]`) // as R's write.table writes them
 )
 
-const headerHint = "the first row must name every column; remove any title above it, and quote values that contain the separator"
+const (
+	headerHint = "the first row must name every column; remove any title above it, and quote values that contain the separator"
+	rHint      = "in R, save the table with write.csv instead of write.table"
+	// ListHint is the advice for a file whose first row has values.
+	ListHint = "add a first row of names, or read a plain list with --each-line"
+)
 
 // row is a row of a CSV file that is not blank.
 type row struct {
@@ -27,8 +33,8 @@ type row struct {
 	cells []string
 }
 
-// ReadCSV returns the columns of a table whose first row names them. It calls notef for names that it changes, and
-// for values that a program is likely to misread.
+// ReadCSV returns the columns of a table whose first row names them. It calls notef for names that it changes, for
+// row labels that it ignores, and for values that a program is likely to misread.
 func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Param, error) {
 	in, err := textfile.NewReader(r, textfile.Options{})
 	if err != nil {
@@ -45,6 +51,9 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 	if len(rows) < 2 {
 		return nil, invalid("the file needs a row of names and at least one row of values")
 	}
+	if err := clearRowLabels(rows[0], rows[1:], notef); err != nil {
+		return nil, err
+	}
 	header, rows := rows[0], rows[1:]
 	for _, r := range rows {
 		if err := r.check(header); err != nil {
@@ -57,6 +66,27 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 		}
 	}
 	return columns(header, rows, notef)
+}
+
+// clearRowLabels empties the unnamed columns at the left of a table, where pandas and R write row labels.
+func clearRowLabels(header row, rows []row, notef func(format string, args ...any)) error {
+	for k := 0; header.cells[k] == ""; k++ { // the header is not blank
+		labeled := func(r row) bool { return k < len(r.cells) && r.cells[k] != "" }
+		if !slices.ContainsFunc(rows, labeled) {
+			continue
+		}
+		if !labeled(rows[0]) {
+			return invalid("column %d has no name in line %d and no row label in line %d, so both lines look like headers", k+1, header.line, rows[0].line).
+				WithHint("keep one row of names, and name every column in it")
+		}
+		notef("column %d has no name, so its row labels, such as %.40q, are ignored; to use them, name it in line %d", k+1, rows[0].cells[k], header.line)
+		for _, r := range rows {
+			if labeled(r) {
+				r.cells[k] = ""
+			}
+		}
+	}
+	return nil
 }
 
 // isOnlyAnnotation reports whether exactly one of several cells of a column looks like a unit or the label of a total.
@@ -77,7 +107,8 @@ func columns(header row, rows []row, notef func(format string, args ...any)) (ta
 		}
 		p := entropy.Param{Name: strings.Join(strings.Fields(notInName().ReplaceAllString(title, " ")), "_")}
 		if p.Name == "" || p.Name[0] <= '9' {
-			return nil, invalid("line %d: %.40q cannot name a parameter; start it with a letter", header.line, title).WithHint(headerHint)
+			return nil, invalid("line %d: %.40q cannot name a parameter; start it with a letter", header.line, title).
+				WithHint("if the file has no header, " + ListHint + "; in pandas, name the Series or the columns")
 		}
 		if p.Name != title {
 			notef("the column %.80q is the parameter {%s}", title, p.Name)
@@ -103,7 +134,7 @@ func (r row) check(header row) error {
 		case named && k >= len(r.cells):
 			return invalid("line %d has no cell for the column %.40q", r.line, header.cells[k])
 		case !named && k < len(r.cells) && r.cells[k] != "":
-			return invalid("line %d has %.40q in column %d, which has no name in line %d", r.line, r.cells[k], k+1, header.line).WithHint(headerHint)
+			return invalid("line %d has %.40q in column %d, which has no name in line %d", r.line, r.cells[k], k+1, header.line).WithHint(headerHint + "; " + rHint)
 		}
 	}
 	return nil
@@ -120,6 +151,9 @@ func readRows(text string) (rows []row, err error) {
 		cells, err := in.Read()
 		if errors.Is(err, io.EOF) {
 			return rows, nil
+		}
+		if e, ok := errors.AsType[*csv.ParseError](err); ok && spacedCells().MatchString(lines[e.StartLine-1]) {
+			return nil, invalid("line %d separates its cells with spaces", e.StartLine).WithHint("use commas, semicolons or tabs; " + rHint)
 		}
 		if err != nil {
 			return nil, invalid("%v", err).WithHint(`put a value that contains quotes in quotes, and double its own: "a ""b"" c"`)

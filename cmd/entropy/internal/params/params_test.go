@@ -52,6 +52,37 @@ func TestReadCSV(t *testing.T) {
 	}
 }
 
+// The files are the output of pandas and R.
+func TestReadCSVFromDataFrames(t *testing.T) {
+	const clean = "[{lr [0.1 0.2]} {id [x a b]}]"
+	for _, c := range []struct{ writer, text, table, message string }{
+		{"to_csv", ",lr,id\n0,0.1,x\n1,0.2,a b\n", clean, `column 1 has no name, so its row labels, such as "0", are ignored`},
+		{"tabs", "\tlr\tid\n0\t0.1\tx\n1\t0.2\ta b\n", clean, "column 1 has no name"},
+		{"MultiIndex", ",,lr,id\nu,0,0.1,x\nu,1,0.2,a b\n", clean, "column 2 has no name"},
+		{"partly named MultiIndex", "k,,lr,id\nu,0,0.1,x\n", "[]", "column 2, which has no name"},
+		{"MultiIndex columns", ",lr\n,mean\nid,\na b,0.2\nx,0.1\n", "[]", "both lines look like headers"},
+		{"Series", ",lr\n0,0.1\n1,0.2\n", "[{lr [0.1 0.2]}]", "column 1 has no name"},
+		{"unnamed Series", ",0\n0,a\n1,b\n", "[]", "name the Series"},
+		{"saved twice", ",Unnamed: 0,lr,id\n0,0,0.1,x\n1,1,0.2,a b\n", "[{Unnamed_0 [0 1]} " + clean[1:], "{Unnamed_0}"},
+		{"header=False", "0,0.1,x\n1,0.2,a b\n", "[]", "if the file has no header"},
+		{"write.csv", "'','lr','id'\n'1',0.1,'x'\n'2',0.2,'a b'\n", clean, "column 1 has no name"},
+		{"write.csv2", "'';'lr';'id'\n'1';0,1;'x'\n'2';0,2;'a b'\n", "[{lr [0,1 0,2]} {id [x a b]}]", "lr=0,1 with its comma"},
+		{"write.table", "'lr' 'id'\n'1' 0.1 'x'\n", "[]", "line 1 separates its cells with spaces"},
+		{"write.table of a vector", "'x'\n'1' 0.1\n", "[]", "line 2 separates its cells with spaces"},
+		{"write.table with tabs", "'lr'\t'id'\n'1'\t0.1\t'x'\n", "[]", "write.csv instead of write.table"},
+	} {
+		var messages strings.Builder
+		in := strings.NewReader(strings.ReplaceAll(c.text, "'", `"`))
+		table, err := params.ReadCSV(in, func(format string, args ...any) { fmt.Fprintf(&messages, format, args...) })
+		if err != nil {
+			fmt.Fprint(&messages, err, entropy.AsError(err).Hint)
+		}
+		if fmt.Sprint(table) != c.table || !strings.Contains(messages.String(), c.message) {
+			t.Errorf("%s: got %v and %q, want %s and %q", c.writer, table, &messages, c.table, c.message)
+		}
+	}
+}
+
 func TestRowsTimesGrid(t *testing.T) {
 	two := func(name string) entropy.Param { return entropy.Param{Name: name, Values: []string{"0", "1"}} }
 	array, err := params.Array([]entropy.Param{two("a"), two("b")}, []entropy.Param{two("c"), two("d")})

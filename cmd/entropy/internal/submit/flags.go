@@ -95,7 +95,7 @@ func (f *Flags) submission(ctx context.Context, a *cli.App, args []string) (sub 
 	if (spec.ConcurrencyKey != "" || spec.Nodes != nil) && spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = entropy.DisconnectStop // otherwise two copies could run during a network partition
 	}
-	if sub.Array, err = f.arraySpec(a); err != nil {
+	if sub.Array, err = f.arraySpec(a, spec); err != nil {
 		return sub, err
 	}
 	warnOfPlaceholders(a, &sub)

@@ -106,7 +106,7 @@ func (f *Flags) resources() (entropy.Resources, error) {
 	return r, nil
 }
 
-func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
+func (f *Flags) arraySpec(a *cli.App, job *entropy.JobSpec) (spec *entropy.ArraySpec, err error) {
 	if f.repeated != "" {
 		a.Notef("warning: only the last --%s counts; to run all combinations, write --param a=1..2 --param b=5..7", f.repeated)
 	}
@@ -114,7 +114,7 @@ func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
 	case f.maxRunning < 0:
 		return nil, cli.Usagef("--max-running must not be negative")
 	case f.hasParams():
-		spec, err = f.paramArray(a)
+		spec, err = f.paramArray(a, job)
 	case f.Array != "" && f.EachLine != "":
 		return nil, cli.Usagef("--array and --each-line cannot be combined")
 	case f.Array != "":

@@ -14,6 +14,7 @@ import (
 
 var (
 	namedPlaceholder = lazyregexp.New(`(?:^|[^$])\{([\pL_][\pL\pN_]*(?:\.\w*)?)\}`) // {NAME} or {NAME.suffix}, but not the shell's ${NAME}
+	shellVariable    = lazyregexp.New(`\$\{?([\pL\pN_]+)`)
 	shellCommand     = lazyregexp.New(`^(\S*/)?(ba|da|k|z)?sh -\w*c$`)
 	unexpandedList   = lazyregexp.New(`^\d+-\d+$|\*`) // a range as for --array, or a file pattern
 )
@@ -42,7 +43,7 @@ func (f *Flags) ListsMembers() bool { return f.Array != "" || f.EachLine != "" |
 func (f *Flags) hasParams() bool { return len(f.param) > 0 || f.paramsFile != "" }
 
 // paramArray returns the array of --param and --params.
-func (f *Flags) paramArray(a *cli.App) (*entropy.ArraySpec, error) {
+func (f *Flags) paramArray(a *cli.App, job *entropy.JobSpec) (*entropy.ArraySpec, error) {
 	if f.Array != "" || f.EachLine != "" {
 		return nil, cli.Usagef("--param and --params cannot be combined with --array or --each-line").
 			WithHint("give the indexes as another parameter, as in --param i=0..9, and a limit with --max-running")
@@ -62,11 +63,11 @@ func (f *Flags) paramArray(a *cli.App) (*entropy.ArraySpec, error) {
 		}
 		grid[i] = entropy.Param{Name: name, Values: values}
 	}
-	return readParams(a, f.paramsFile, grid)
+	return readParams(a, job, f.paramsFile, grid)
 }
 
 // readParams returns the array of a grid and of the rows of a CSV file. The name is "" for no file, or "-" for stdin.
-func readParams(a *cli.App, name string, grid []entropy.Param) (*entropy.ArraySpec, error) {
+func readParams(a *cli.App, job *entropy.JobSpec, name string, grid []entropy.Param) (*entropy.ArraySpec, error) {
 	if name == "" {
 		return params.Array(nil, grid)
 	}
@@ -82,6 +83,11 @@ func readParams(a *cli.App, name string, grid []entropy.Param) (*entropy.ArraySp
 	table, err := params.ReadCSV(in, a.Notef)
 	if err != nil {
 		return nil, prefixed(name, err)
+	}
+	// A file cannot show whether its first row has names or values. A job that uses one of the names does.
+	text := strings.Join(slices.AppendSeq(slices.Concat(job.Command, job.Artifacts), maps.Values(job.Env)), " ")
+	if !slices.ContainsFunc(table, func(p entropy.Param) bool { return usesParam(text, p.Name) }) {
+		a.Notef("%s: the first row is read as names, such as {%s}, and runs no job; if it has values, %s", cli.Printable(name), table[0].Name, params.ListHint)
 	}
 	return params.Array(table, grid)
 }
@@ -128,13 +134,16 @@ func namesParam(text, name string) bool {
 	return strings.Contains(text, "{"+name+"}") || strings.Contains(text, "{"+name+".stem}")
 }
 
+// usesParam reports whether text has a parameter's placeholder or its shell variable.
+func usesParam(text, name string) bool {
+	return namesParam(text, name) || slices.ContainsFunc(shellVariable().FindAllStringSubmatch(text, -1), func(m []string) bool { return m[1] == name })
+}
+
 // warnOfUnknownName warns of a placeholder that names no parameter. Programs have braces of their own, so a word with
 // spaces or quotes counts only if some parameter is unused.
 func warnOfUnknownName(a *cli.App, array *entropy.ArraySpec, words []string) {
-	text := strings.ReplaceAll(strings.Join(words, " "), "${", "$")
-	unused := slices.ContainsFunc(array.Params, func(p entropy.Param) bool {
-		return !namesParam(text, p.Name) && !strings.Contains(text, "$"+p.Name)
-	})
+	text := strings.Join(words, " ")
+	unused := slices.ContainsFunc(array.Params, func(p entropy.Param) bool { return !usesParam(text, p.Name) })
 	for _, word := range words {
 		for _, m := range namedPlaceholder().FindAllStringSubmatch(word, -1) {
 			known := hasParam(array, strings.TrimSuffix(m[1], ".stem")) || "{"+m[1]+"}" == array.Replace

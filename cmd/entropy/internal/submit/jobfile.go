@@ -52,7 +52,7 @@ func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Su
 		}
 		switch {
 		case j.ParamsFile != "":
-			if sub.Array, err = readParams(a, resolvePath(dir, j.ParamsFile), j.Params); err != nil {
+			if sub.Array, err = readParams(a, &sub.Spec, resolvePath(dir, j.ParamsFile), j.Params); err != nil {
 				return nil, nil, bad(err)
 			}
 			sub.Array.Replace, sub.Array.MaxRunning = j.Replace, j.MaxRunning
