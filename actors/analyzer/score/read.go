@@ -182,9 +182,14 @@ func ReadSeries(name string, r io.Reader) (Series, error) {
 	s := Series{Name: name}
 	c := csv.NewReader(textfile.LimitLines(r))
 	c.ReuseRecord = true
-	if _, err := c.Read(); err != nil {
+	header, err := c.Read()
+	if err != nil {
 		return s, fmt.Errorf("%s: header: %w", name, err)
 	}
+	if _, err := parseTime(header[0]); err == nil {
+		return s, fmt.Errorf("%s: the header is missing; add the first line timestamp,value", name)
+	}
+	first := max(0, slices.Index(header, "timestamp")) // pandas and R write row labels before it
 	for {
 		row, err := c.Read()
 		if errors.Is(err, io.EOF) {
@@ -193,7 +198,7 @@ func ReadSeries(name string, r io.Reader) (Series, error) {
 		if err != nil {
 			return s, fmt.Errorf("%s: %w", name, err)
 		}
-		if len(row) < 2 || len(s.Times) == maxCases {
+		if row = row[first:]; len(row) < 2 || len(s.Times) == maxCases {
 			return s, fmt.Errorf("%s: row %d: a timestamp and a value are wanted, in at most %d rows", name, len(s.Times)+1, maxCases)
 		}
 		at, err := parseTime(row[0])

@@ -139,3 +139,13 @@ func TestRead(t *testing.T) {
 		t.Errorf("%v, %v", w, err)
 	}
 }
+
+func TestASeriesMayHaveRowLabelsButNeedsAHeader(t *testing.T) {
+	s, err := ReadSeries("x", strings.NewReader(",timestamp,value\n0,2026-03-02 00:00:00,1.5\n"))
+	if err != nil || len(s.Values) != 1 || s.Values[0] != 1.5 || !s.Times[0].Equal(day) {
+		t.Errorf("with row labels: got %v, %v", s, err)
+	}
+	if _, err := ReadSeries("x", strings.NewReader("2026-03-02 00:00:00,1.5\n")); err == nil || !strings.Contains(err.Error(), "header is missing") {
+		t.Errorf("without a header: got %v", err)
+	}
+}

@@ -61,6 +61,10 @@ func places(header []string) (map[string]int, error) {
 		at[name] = -1
 	}
 	for i, name := range header {
+		if name == "" {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "column %d has no name", i+1).
+				WithHint("name or remove it; pandas omits its row labels with index=False, and R with row.names=FALSE")
+		}
 		if old, ok := at[name]; !ok || old >= 0 {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "column %q is unknown or there twice", name).WithHint("the columns are %q", columns)
 		}
