@@ -9,12 +9,16 @@ import io
 import marshal
 import os
 import pkgutil
+import sys
 import zipfile
+from types import CodeType
 from typing import Any
 
 from .content import Blob
 
 NAME = ".entropy_fabric.zip"
+# Code from Python 3.14 has slice constants, which need format 5. In older versions, formats after 2 vary between runs.
+_MARSHAL_FORMAT = marshal.version if sys.version_info >= (3, 14) else 2
 
 
 def add_library(spec: dict[str, Any]) -> list[Blob]:
@@ -36,7 +40,18 @@ def _archive() -> bytes:
         for module in ["__init__", *sorted(m.name for m in pkgutil.iter_modules([os.path.dirname(__file__)]))]:
             path, source = f"entropy_fabric/{module}.py", pkgutil.get_data(__name__, f"{module}.py") or b""
             header = importlib.util.MAGIC_NUMBER + b"\1\0\0\0" + importlib.util.source_hash(source)  # unchecked, see PEP 552
-            code = marshal.dumps(compile(source, path, "exec", dont_inherit=True, optimize=0), 2)  # later formats vary between runs
+            code = marshal.dumps(_canonical(compile(source, path, "exec", dont_inherit=True, optimize=0)), _MARSHAL_FORMAT)
             for name, data in (path, source), (path + "c", header + code):
                 archive.writestr(zipfile.ZipInfo(name), data, zipfile.ZIP_DEFLATED)
     return buffer.getvalue()
+
+
+def _canonical(constant: Any) -> Any:
+    """Makes code marshal to the same bytes in every process, so that defining a kind again does not change it."""
+    if isinstance(constant, CodeType):
+        return constant.replace(co_consts=_canonical(constant.co_consts))
+    if isinstance(constant, frozenset):  # unordered before Python 3.11; bytecode only searches or iterates such a constant
+        constant = tuple(sorted(constant, key=repr))
+    if isinstance(constant, tuple):
+        return tuple(map(_canonical, constant))
+    return sys.intern(constant) if isinstance(constant, str) else constant  # format 5 records whether a string is interned

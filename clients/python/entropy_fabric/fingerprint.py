@@ -112,6 +112,8 @@ def _definition(cls: type, reduced: Any) -> Any:
     """Returns what cloudpickle stores of a class, without its random ID and what Python derives from the rest."""
     (*arguments, _random_id, extra), (attributes, slots) = reduced[1:3]
     attributes = {"__annotations__": {}, **attributes, "__slotnames__": None}  # both appear on first use
+    attributes.pop("__annotations_cache__", None)  # so does this, from Python 3.14
+    attributes.pop("__classdictcell__", None)  # a NamedTuple's second copy of its attributes, from Python 3.14
     attributes["__module__"] = cls.__module__  # cloudpickle omits it while a base has the same object
     attributes["_abc_impl"] = frozenset(attributes.get("_abc_impl", ()))
     if "__dataclass_fields__" in attributes and str(cls.__doc__).startswith(cls.__name__ + "("):

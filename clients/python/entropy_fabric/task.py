@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import sys
 import threading
 import time
 from typing import Any, Callable, Dict, Mapping, NamedTuple, Optional
@@ -100,7 +101,7 @@ class Command(NamedTuple):
         if task.dry_run and not self.dry_run:
             raise Failure("%s does not support dry runs" % self.name, "unsupported", final=True)
         try:
-            inspect.signature(self.handler).bind(task, **task.args)
+            _signature(self.handler).bind(task, **task.args)
         except TypeError as e:
             raise Failure("%s: %s" % (self.name, e), "invalid", final=True) from None
         return self.handler(task, **task.args)
@@ -109,7 +110,7 @@ class Command(NamedTuple):
         """Returns the command's description for requesters: the first line of the handler's
         docstring, and its parameters as a JSON schema."""
         properties, required, more = {}, [], False
-        for p in list(inspect.signature(self.handler).parameters.values())[1:]:
+        for p in list(_signature(self.handler).parameters.values())[1:]:
             if p.kind is p.VAR_KEYWORD:
                 more = True
                 continue
@@ -120,6 +121,15 @@ class Command(NamedTuple):
         about = (inspect.getdoc(self.handler) or "").strip().split("\n")[0]
         return {"name": self.name, "description": about, "dry_run": self.dry_run,
                 "args": {"type": "object", "properties": properties, "required": required, "additionalProperties": more}}
+
+
+def _signature(handler: Callable[..., Any]) -> inspect.Signature:
+    """Tolerates annotations with names that only a type checker imports, which are valid from Python 3.14."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(handler, annotation_format=Format.FORWARDREF)
+    return inspect.signature(handler)
 
 
 _kinds = {"str": "string", "int": "integer", "float": "number", "bool": "boolean", "list": "array", "dict": "object"}

@@ -52,6 +52,11 @@ show([a, b, a]); show([a, b, b])
 before = fingerprint(Model, cloudpickle.Pickler)
 pickle.loads(cloudpickle.dumps(Model()))  # as a result does
 assert fingerprint(Model, cloudpickle.Pickler) == before
+class Plain: n: int = 1
+class Row(typing.NamedTuple): n: int
+before = fingerprint([Plain, Row], cloudpickle.Pickler)
+typing.get_type_hints(Plain), pickle.loads(cloudpickle.dumps(Row(1)))
+assert fingerprint([Plain, Row], cloudpickle.Pickler) == before
 """
 
 
