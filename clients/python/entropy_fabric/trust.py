@@ -15,6 +15,7 @@ import os
 import re
 import socket
 import ssl
+import sys
 import threading
 from typing import Callable, Iterable, List, NamedTuple, Optional
 
@@ -67,6 +68,24 @@ def _chain(sock: ssl.SSLSocket) -> List[bytes]:
     get = getattr(sock, "get_unverified_chain", None) or getattr(getattr(sock, "_sslobj", None), "get_unverified_chain", None)
     chain: Iterable = (get() if get else None) or []
     return [c if isinstance(c, bytes) else c.public_bytes(2) for c in chain]  # 2: DER
+
+
+def _record_chain(context: ssl.SSLContext) -> List[bytes]:
+    """Returns a list that a handshake fills with the server's certificates. Python 3.9 shows them only to its debugging hook."""
+    chain: List[bytes] = []
+
+    def record(_connection: object, direction: str, _version: int, content: int, kind: int, message: bytes) -> None:
+        if (direction, content, kind) != ("read", 22, 11):  # the handshake's Certificate message in TLS 1.3
+            return
+        at = 8  # after the header, the empty request context and the length of the list
+        while at < len(message):
+            end = at + 3 + int.from_bytes(message[at:at + 3], "big")
+            chain.append(message[at + 3:end])
+            at = end + 2 + int.from_bytes(message[end:end + 2], "big")  # skip its extensions
+
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context._msg_callback = record  # type: ignore[attr-defined]
+    return chain
 
 
 class Trust:
@@ -122,8 +141,9 @@ class Trust:
         """Asks the server for its certificates, and returns that of the pinned authority. No secret is sent."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        recorded = _record_chain(context) if sys.version_info < (3, 10) else []
         with _handshake(context, dial(), host) as sock:
-            chain = _chain(sock)
+            chain = recorded or _chain(sock)
         if not chain:
             raise NotAllowed("this version of Python cannot verify the certificate of %s with the token" % host,
                              "set ENTROPY_CA_FILE to a copy of the control plane's ca.pem, or use Python 3.10 or newer", "forbidden")
