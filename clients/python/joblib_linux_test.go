@@ -3,7 +3,6 @@ package python
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,17 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
-
-// tool returns the directory of an environment that scripts/install-test-tools creates.
-func tool(t *testing.T, name string) string {
-	t.Helper()
-	dir, err := filepath.Abs("../../bin/tools/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	testenv.Program(t, dir+"/bin/python")
-	return dir
-}
 
 // The backend works with the oldest joblib that it supports, and with a current one.
 func TestJoblib(t *testing.T) {

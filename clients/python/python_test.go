@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,14 +28,59 @@ func interpreter(t *testing.T) string {
 	return python
 }
 
-// install installs the package in the directory source into a fresh virtual environment, and returns its Python.
-func install(t *testing.T, source string) string {
+// tool returns the directory of an environment that scripts/install-test-tools creates.
+func tool(t *testing.T, name string) string {
 	t.Helper()
-	python, dir := interpreter(t), t.TempDir()
+	dir, err := filepath.Abs("../../bin/tools/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	testenv.Program(t, dir+"/bin/python")
+	return dir
+}
+
+// versions are the oldest and the newest supported Python.
+var versions = [2]string{"3.9", "3.15"}
+
+func TestTheTestedVersionsAreTheSupportedOnes(t *testing.T) {
+	oldest, newest := versions[0], versions[1]
+	for file, phrases := range map[string][]string{
+		"pyproject.toml":                   {`requires-python = ">=` + oldest + `"`, "[\n    \"Programming Language :: Python :: " + oldest + `"`, ":: " + newest + "\",\n]"},
+		"../../scripts/install-test-tools": {`oldest Python" python=` + oldest + " ", `newest Python" python=` + newest + " "},
+		"../../docs/reference/python.md":   {"tested on " + oldest + " and " + newest},
+	} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, phrase := range phrases {
+			if !strings.Contains(string(text), phrase) {
+				t.Errorf("the tests run on Python %s and %s, but %s lacks %q", oldest, newest, file, phrase)
+			}
+		}
+	}
+}
+
+// onEachVersion runs a test with the interpreter of each of versions.
+func onEachVersion(t *testing.T, test func(t *testing.T, python string)) {
+	t.Helper()
+	testenv.Integration(t)
+	for _, version := range versions {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			test(t, tool(t, "python-"+version)+"/bin/python")
+		})
+	}
+}
+
+// install installs the package in the directory source into a fresh virtual environment, and returns its Python.
+func install(t *testing.T, python, source string, venvFlags ...string) string {
+	t.Helper()
+	dir := t.TempDir()
 	if err := exec.Command(python, "-c", "import ensurepip, venv").Run(); err != nil {
 		testenv.Missing(t, "python3 has no module venv; scripts/install-test-tools installs it")
 	}
-	run(t, exec.Command(python, "-m", "venv", dir))
+	run(t, exec.Command(python, append([]string{"-m", "venv", dir}, venvFlags...)...))
 	python = filepath.Join(dir, "bin", "python")
 	pip := exec.Command(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", source)
 	run(t, pip)
@@ -51,24 +97,28 @@ func run(t *testing.T, c *exec.Cmd) {
 // proves that the package installs without a network and passes its own tests.
 func TestInstalled(t *testing.T) {
 	t.Parallel()
-	testInstalled(t, ".")
+	onEachVersion(t, func(t *testing.T, python string) {
+		testInstalled(t, install(t, python, ".", "--system-site-packages", "--without-pip"), ".") // the base has pip and cloudpickle
+	})
 }
 
-// testInstalled installs the package in the directory source, and runs its tests against this checkout's server.
-func testInstalled(t *testing.T, source string) {
+// testInstalled runs the tests in the directory source with python's installed package, against this checkout's server.
+func testInstalled(t *testing.T, python, source string) {
 	t.Helper()
-	tests := exec.CommandContext(await.Context(t, 3*time.Minute), install(t, source), "-B", "-m", "unittest", "discover", "-s", "tests")
+	tests := exec.CommandContext(await.Context(t, 3*time.Minute), python, "-B", "-m", "unittest", "discover", "-s", "tests")
 	tests.Dir, tests.Env = source, append(os.Environ(), program.Variable+"="+program.Entropy(t), "ENTROPY_TEST_INSTALLED=1")
+	tests.Env = append(tests.Env, "PATH="+filepath.Dir(python)+":"+os.Getenv("PATH")) // jobs run the same python3
 	run(t, tests)
 }
 
 // proves A-3: the package's executor follows the protocol in docs/actions/writing-an-executor.md.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	python := interpreter(t)
-	executortest.Conformance(t, func() *exec.Cmd {
-		cmd := exec.Command(python, "-B", "tests/conforming.py")
-		cmd.Env = append(cmd.Environ(), "EXECUTOR_FAILOVER=1")
-		return cmd
+	onEachVersion(t, func(t *testing.T, python string) {
+		executortest.Conformance(t, func() *exec.Cmd {
+			cmd := exec.Command(python, "-B", "tests/conforming.py")
+			cmd.Env = append(cmd.Environ(), "EXECUTOR_FAILOVER=1")
+			return cmd
+		})
 	})
 }

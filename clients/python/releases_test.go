@@ -37,8 +37,8 @@ func TestEarlierClients(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			testInstalled(t, source)
 			python := interpreter(t)
+			testInstalled(t, install(t, python, source), source)
 			executortest.Conformance(t, func() *exec.Cmd {
 				return exec.Command(python, "-B", filepath.Join(source, "tests", "conforming.py"))
 			})

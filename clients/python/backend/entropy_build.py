@@ -30,8 +30,9 @@ def _project():
 
 def _metadata():
     p = _project()
+    p["classifiers"] = "".join("Classifier: %s\n" % c for c in re.findall(r'"(.* :: .*)"', _read("pyproject.toml").decode()))
     return ("Metadata-Version: 2.1\nName: %(name)s\nVersion: %(version)s\nSummary: %(description)s\nLicense: %(license)s\n"
-            "Requires-Python: %(requires-python)s\nDescription-Content-Type: text/markdown\n\n" % p).encode() + _read("README.md")
+            "Requires-Python: %(requires-python)s\n%(classifiers)sDescription-Content-Type: text/markdown\n\n" % p).encode() + _read("README.md")
 
 
 def _sources():
