@@ -15,12 +15,42 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// proves P-4 (upgrades): users continue the work that release 0.4.0 stored, with its tokens, files, secrets, messages,
+// proves P-4 (upgrades): users continue the work that releases 0.4.0 and 0.5.0 stored, with their tokens, files, secrets, messages,
 // saved states and shipped directories.
 func TestContinuesStoredWork(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	const release = "22915cdb"
+	t.Run("22915cdb", func(t *testing.T) { continueStoredWork(t, "22915cdb") })
+	t.Run("21996191", func(t *testing.T) {
+		testenv.Program(t, "/usr/bin/python3")
+		runSteps(t, continueStoredWork(t, "21996191"), []storedStep{
+			// The actor's timer takes a fee of 1 if it is due, from December 2027.
+			{"a named actor's state of 500", "entropy send --ask --timeout 5m account/ann 20 | sed s/519/520/", "520"},
+			{"a kind, which starts new actors", "entropy send --ask --timeout 5m account/ben 7", "7"},
+			{"a project's changes", "entropy fetch changes-1 -O changes >&2; cat changes/results/model.txt", "43"},
+			{"an array's parameters", "entropy release grid >&2; entropy wait grid >&2; entropy logs grid.1", "rate 2"},
+			{"the imports", "entropy ledger imports ls | awk 'NR > 1 { print $1, $2, $3, $4 }'", "2 orders.csv erp 2\n1 events.jsonl shop 1200"},
+			{"an import's key and mapping", `printf 'order,supplier,ordered,delivered,note\n1,north,2026-12-01,2026-12-04,paid\n3,north,2026-12-03,2026-12-08,\n' >new.csv
+				entropy import --source erp new.csv`, "1 accepted, 1 already imported, 0 discarded by a rule, 0 invalid"},
+			{"an import's rows", `entropy ledger imports rm 2 >&2; entropy ledger events --type erp. -o jsonl | grep -o '"order":.' | cut -d: -f2`, "1\n3"},
+		})
+	})
+}
+
+// storedStep is a script that uses something stored, and its expected output.
+type storedStep struct{ what, script, want string }
+
+func runSteps(t *testing.T, bed *testbed.Bed, steps []storedStep) {
+	t.Helper()
+	for _, step := range steps {
+		if got := strings.TrimSpace(bed.Sh("set -e; %s", step.script)); got != step.want {
+			t.Errorf("%s: %s printed %q, want %q", step.what, step.script, got, step.want)
+		}
+	}
+}
+
+// continueStoredWork uses the work that both releases stored, and returns the running cluster.
+func continueStoredWork(t *testing.T, release string) *testbed.Bed {
 	bed := testbed.New(t)
 	bed.Copy("testdata/stored/" + release)
 	// The archive's worker is not started: its spool names cgroups and files outside the test's directory.
@@ -36,7 +66,7 @@ func TestContinuesStoredWork(t *testing.T) {
 	bed.Sh("entropy cancel running-1 spooled-1 gpu-1")
 	bed.Worker("w2", "--slots 4 --limits off --run-as worker")
 	bed.Sh("entropy release actor-1 project-1 secret-1 shared-spec")
-	for _, step := range []struct{ what, script, want string }{
+	runSteps(t, bed, []storedStep{
 		{"a user's token", "entropy whoami --token-file alice.token | grep -o alice | uniq", "alice"},
 		{"output", "entropy logs done-1", "ALPHA\nBETA"},
 		{"an actor's saved state of 40", "entropy send --ask --timeout 5m sleeper-1 2", "42"},
@@ -46,12 +76,9 @@ func TestContinuesStoredWork(t *testing.T) {
 		{"an array's shared spec", "entropy wait shared-spec >&2; entropy logs shared-spec.2", "kept 2"},
 		{"a Slurm job's number", "entropy squeue -h -j $(cat slurm-number) -o '%j %T'", "kept PENDING"},
 		{"a shipped job's results", "entropy slurm fetch $(cat shipped-number) -O fetched >&2; cat fetched/model.txt", "42"},
-	} {
-		if got := strings.TrimSpace(bed.Sh("set -e; %s", step.script)); got != step.want {
-			t.Errorf("%s: %s printed %q, want %q", step.what, step.script, got, step.want)
-		}
-	}
+	})
 	continueShippedJob(t, bed, admin, release)
+	return bed
 }
 
 // checkStoredSteps compares the ledger's counts with the release's listing.
@@ -102,10 +129,16 @@ func continueShippedJob(t *testing.T, bed *testbed.Bed, c *entropy.Client, relea
 	}
 }
 
-// proves P-4 (upgrades): a worker's spool of release 0.4.0 keeps a running job and a result that was not delivered.
+// proves P-4 (upgrades): a worker's spool of an earlier release keeps a running job and a result that was not delivered.
 func TestReadsStoredSpool(t *testing.T) {
 	t.Parallel()
-	s, err := spool.Open(spool.Config{Path: unpackStored(t, "22915cdb", "data.tar.gz") + "/w1/worker-state/spool.log"})
+	for _, release := range []string{"22915cdb", "21996191"} {
+		t.Run(release, func(t *testing.T) { checkStoredSpool(t, release) })
+	}
+}
+
+func checkStoredSpool(t *testing.T, release string) {
+	s, err := spool.Open(spool.Config{Path: unpackStored(t, release, "data.tar.gz") + "/w1/worker-state/spool.log"})
 	if err != nil {
 		t.Fatal(err)
 	}
