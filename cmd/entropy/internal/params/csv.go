@@ -51,14 +51,14 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 	if len(rows) < 2 {
 		return nil, invalid("the file needs a row of names and at least one row of values")
 	}
-	if err := clearRowLabels(rows[0], rows[1:], notef); err != nil {
-		return nil, err
-	}
 	header, rows := rows[0], rows[1:]
 	for _, r := range rows {
 		if err := r.check(header); err != nil {
 			return nil, err
 		}
+	}
+	if err := noteRowLabels(header, rows, notef); err != nil {
+		return nil, err
 	}
 	for _, r := range []row{rows[0], rows[len(rows)-1]} {
 		if i := slices.IndexFunc(r.cells, annotation().MatchString); i >= 0 && isOnlyAnnotation(rows, i) {
@@ -68,10 +68,15 @@ func ReadCSV(r io.Reader, notef func(format string, args ...any)) ([]entropy.Par
 	return columns(header, rows, notef)
 }
 
-// clearRowLabels empties the unnamed columns at the left of a table, where pandas and R write row labels.
-func clearRowLabels(header row, rows []row, notef func(format string, args ...any)) error {
-	for k := 0; header.cells[k] == ""; k++ { // the header is not blank
-		labeled := func(r row) bool { return k < len(r.cells) && r.cells[k] != "" }
+// indent returns the number of empty cells at the left of a row. In a header, pandas and R leave them above row labels.
+func (r row) indent() int {
+	return slices.IndexFunc(r.cells, func(cell string) bool { return cell != "" })
+}
+
+// noteRowLabels reports the columns of row labels, which are not parameters. It refuses a second header row.
+func noteRowLabels(header row, rows []row, notef func(format string, args ...any)) error {
+	for k := range header.indent() {
+		labeled := func(r row) bool { return r.cells[k] != "" }
 		if !slices.ContainsFunc(rows, labeled) {
 			continue
 		}
@@ -80,11 +85,6 @@ func clearRowLabels(header row, rows []row, notef func(format string, args ...an
 				WithHint("keep one row of names, and name every column in it")
 		}
 		notef("column %d has no name, so its row labels, such as %.40q, are ignored; to use them, name it in line %d", k+1, rows[0].cells[k], header.line)
-		for _, r := range rows {
-			if labeled(r) {
-				r.cells[k] = ""
-			}
-		}
 	}
 	return nil
 }
@@ -124,12 +124,12 @@ func columns(header row, rows []row, notef func(format string, args ...any)) (ta
 	return table, nil
 }
 
-// check returns an error unless r has a cell for each name of the header, and no other values.
+// check returns an error unless r has a cell for each name of the header, and no other values except row labels.
 func (r row) check(header row) error {
 	if slices.Equal(r.cells, header.cells) {
 		return invalid("line %d repeats the header; remove it", r.line)
 	}
-	for k := range max(len(r.cells), len(header.cells)) {
+	for k := header.indent(); k < max(len(r.cells), len(header.cells)); k++ {
 		switch named := k < len(header.cells) && header.cells[k] != ""; {
 		case named && k >= len(r.cells):
 			return invalid("line %d has no cell for the column %.40q", r.line, header.cells[k])

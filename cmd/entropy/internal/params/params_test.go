@@ -61,6 +61,7 @@ func TestReadCSVFromDataFrames(t *testing.T) {
 		{"MultiIndex", ",,lr,id\nu,0,0.1,x\nu,1,0.2,a b\n", clean, "column 2 has no name"},
 		{"partly named MultiIndex", "k,,lr,id\nu,0,0.1,x\n", "[]", "column 2, which has no name"},
 		{"MultiIndex columns", ",lr\n,mean\nid,\na b,0.2\nx,0.1\n", "[]", "both lines look like headers"},
+		{"totals", ",n\n0,1\nTotal,1\n", "[{n [1 1]}]", `"Total" and runs as a job`},
 		{"Series", ",lr\n0,0.1\n1,0.2\n", "[{lr [0.1 0.2]}]", "column 1 has no name"},
 		{"unnamed Series", ",0\n0,a\n1,b\n", "[]", "name the Series"},
 		{"saved twice", ",Unnamed: 0,lr,id\n0,0,0.1,x\n1,1,0.2,a b\n", "[{Unnamed_0 [0 1]} " + clean[1:], "{Unnamed_0}"},
