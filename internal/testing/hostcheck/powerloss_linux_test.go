@@ -51,12 +51,14 @@ func (p *pairLab) losePower() {
 }
 
 // failDisk drops what a disk has cached, and makes it return I/O errors.
-func (p *pairLab) failDisk(name string) {
+func (p *pairLab) failDisk(name string) { shutDownDisk(p.T, p.Dir+"/"+name) }
+
+func shutDownDisk(t *testing.T, mountPoint string) {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
-	dir, err := os.Open(p.Dir + "/" + name)
-	must(p.T, err)
-	must(p.T, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
-	must(p.T, dir.Close())
+	dir, err := os.Open(mountPoint)
+	must(t, err)
+	must(t, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
+	must(t, dir.Close())
 }
 
 // remount mounts a copy of a failed disk, because other mount namespaces keep the original alive.

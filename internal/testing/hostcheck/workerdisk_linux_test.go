@@ -41,6 +41,31 @@ func TestABusyWorkerOutlastsADiskError(t *testing.T) {
 	}
 }
 
+// A user's job replaces its model safely, with fsync and rename, in a project that its worker mounts as an overlay.
+// The power fails at once, and she gets the new model.
+func TestASyncedFileOutlastsAPowerCut(t *testing.T) {
+	testenv.Root(t, "a loop mount")
+	testenv.Program(t, "mkfs.ext4", "/usr/sbin/mkfs.ext4")
+	t.Parallel()
+	bed := testbed.New(t)
+	mountWorkerDisk(t, bed)
+	bed.Sh("chown 0 w; sync -f w")
+	user := bed.As(testbed.Nobody)
+	user.Control("")
+	root := user.As(0)
+	worker := root.Worker("w", "--run-as worker --limits off")
+	user.Sh(`mkdir lab; cd lab; head -c 10M /dev/urandom > data
+		entropy submit --id train --here --project . --no-retry -- sh -ec 'test $(stat -f -c %%T .) = overlayfs
+			for n in 1 2; do seq $n 20000 > tmp; sync tmp; mv tmp model; sync .; done; echo $PPID $$ > $0/pids; exec sleep 1000' %s`, bed.Dir)
+	user.Until("test -s pids")
+	worker.Kill()
+	shutDownDisk(t, bed.Dir+"/w")
+	bed.Sh("kill -9 $(cat pids); umount -l w; cp --sparse=always disk copy; mount -o loop copy w")
+	worker.Restart()
+	user.Until("cd lab; entropy fetch train || true; test -e job-1.attempt-1.files/model")
+	user.Sh("seq 2 20000 | cmp - lab/job-1.attempt-1.files/model")
+}
+
 // A damaged inode makes one of a job's results unreadable in its first attempt.
 func TestADiskErrorInAnArtifactFailsTheAttempt(t *testing.T) {
 	testenv.Root(t, "a loop mount")
