@@ -32,7 +32,7 @@ GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-integration test-tools ci release-check bench bench-tests bench-peers bench-actors bench-listings bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-unprivileged test-integration test-tools ci release-check bench bench-tests bench-peers bench-actors bench-listings bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -90,18 +90,21 @@ TESTRUN := go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testru
 test: setup ## run the quick tests, which need no outside program and no root
 	@$(TESTRUN) quick
 
-test-integration: test test-tools ## as root, install system packages; run the quick and integration tests, and the race detector
+test-unprivileged: setup
+	@./scripts/unprivileged make test
+
+test-integration: test-unprivileged test-tools ## run make test as an ordinary account; as root, install system packages and run the integration tests
 	@$(TESTRUN) integration
 
 test-tools: setup
 	@./scripts/install-test-tools
 
 # For .ci/run, with two jobs. The linters run at low priority beside the integration tests, which often wait.
-ci: test test-integration lint compat
+ci: test-integration lint compat
 NICE :=
 ifeq ($(MAKECMDGOALS),ci)
 NICE := nice -n 19
-lint: | test test-tools
+lint: | test-unprivileged test-tools
 compat: | lint
 endif
 

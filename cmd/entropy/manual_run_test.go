@@ -55,7 +55,7 @@ var elsewhere = map[string]string{
 }
 
 var notRun = map[string]string{
-	"make build":                 "the tests have built the program",
+	"make build":                 "TestReadmeFirstCommand of scripts builds the program",
 	"./my-worker":                "it is the reader's own program",
 	"README.md: make test":       "it runs the tests themselves",
 	"README.md: nats ":           "it needs the NATS CLI, and runs until it is interrupted",
