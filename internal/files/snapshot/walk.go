@@ -189,7 +189,8 @@ func (w *walker) addFile(local, name string) error {
 	case w.project && slices.ContainsFunc(slices.Concat(ownOutput(), w.options.JobOutput), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
 		w.notef("%s is not shipped: it is the output of this command or its job", name)
 	case info.Mode().IsRegular():
-		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info), mayGrow: w.project})
+		from := source{local: local, stamp: stampOf(local, info), mayGrow: w.project}
+		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, from)
 	case w.project:
 		w.notef("%s is not shipped: it is a socket, a pipe or a device", name)
 	default:

@@ -91,9 +91,12 @@ func (m mainType) comment(alias, qualifier string) string {
 func TestGoDoc(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	goDoc := func(args string) string {
-		out, err := exec.Command("go", strings.Fields("doc "+args)...).CombinedOutput()
+		var stderr strings.Builder
+		cmd := exec.Command("go", strings.Fields("doc "+args)...)
+		cmd.Stderr = &stderr // go reports its downloads there
+		out, err := cmd.Output()
 		if err != nil {
-			t.Fatalf("go doc %s: %v\n%s", args, err, out)
+			t.Fatalf("go doc %s: %v\n%s", args, err, &stderr)
 		}
 		return string(out)
 	}
