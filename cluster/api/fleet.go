@@ -31,7 +31,8 @@ func (s *Server) setWorker(w *response, r *http.Request) error {
 	}
 	modes := []entropy.WorkerMode{entropy.WorkerDrain, entropy.WorkerResume, entropy.WorkerQuarantine, entropy.WorkerEvacuate, evacuation.End, jobs.WorkerForget}
 	if !slices.Contains(modes, mode) {
-		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, evacuate, resume, quarantine or forget")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).
+			WithHint("use drain, evacuate, end-evacuation, resume, quarantine or forget")
 	}
 	var req entropy.WorkerRequest
 	if err := cmp.Or(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {

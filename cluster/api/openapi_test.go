@@ -135,7 +135,7 @@ var operations = map[string]operation{
 	"POST /v1/prune":                   {summary: "Apply the retention now, or say what it would remove", body: entropy.PruneRequest{}, status: 200, reply: entropy.PruneReport{}},
 	"POST /v1/authority/rotate":        {summary: "Begin a rotation of the authority, or end the one that is under way", body: entropy.AuthorityRotationRequest{}, status: 200, reply: entropy.AuthorityState{}},
 	"GET /v1/workers":                  {summary: "Every known worker", status: 200, reply: entropy.WorkerList{}},
-	"POST /v1/workers/{name}/{mode}":   {summary: "Drain, resume or quarantine a worker or one of its GPUs, evacuate a worker, or forget its missing GPUs", body: entropy.WorkerRequest{}, status: 200, reply: entropy.WorkerInfo{}},
+	"POST /v1/workers/{name}/{mode}":   {summary: "Drain, resume or quarantine a worker or one of its GPUs, evacuate a worker, end only its evacuation (end-evacuation), or forget its missing GPUs", body: entropy.WorkerRequest{}, status: 200, reply: entropy.WorkerInfo{}},
 	"POST /v1/workers/{name}/remove":   {summary: "Revoke a worker's key and free its name for a new key", status: 200, reply: entropy.RevokedWorker{}},
 	"POST /v1/workers/{name}/revoke":   {summary: "End a worker's own key; the calls it holds open end with it", status: 200, reply: entropy.RevokedWorker{}},
 	"GET /v1/events":                   feed,

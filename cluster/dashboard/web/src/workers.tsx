@@ -38,9 +38,10 @@ export function Controls({ w, small }: { w: WorkerInfo; small?: boolean }) {
   const [asking, askWithin] = useState(false), stopped = w.draining || w.quarantined || !!w.evacuate_by;
   const stop = (mode: string, does: string, done: string) => async () =>
     (await ask(`${does} ${w.id}?`, `It finishes its ${count(w.running, "job")} and gets no more until you resume it.`, `${does} it`)) && setMode(w, mode, done);
+  const resumed = !w.evacuate_by ? "resumed" : w.quarantined ? "evacuation ended; still quarantined" : "resumed; the evacuation and any drain have ended";
   if (w.state !== "alive" || !may(modeRoute)) return null;
   return <>
-    {stopped ? <Do small={small} route={modeRoute} run={() => setMode(w, "resume", "resumed")}>Resume</Do> : <Do small={small} route={modeRoute} run={stop("drain", "Drain", "draining")}>Drain</Do>}
+    {stopped ? <Do small={small} route={modeRoute} run={() => setMode(w, "resume", resumed)}>Resume</Do> : <Do small={small} route={modeRoute} run={stop("drain", "Drain", "draining")}>Drain</Do>}
     {!stopped && !!w.restrictions?.length && <Do small={small} route={modeRoute} run={() => setMode(w, "resume", "resumed")}>Resume</Do>}
     {!small && !w.evacuate_by && <Do route={modeRoute} run={() => askWithin(true)}>Evacuate</Do>}
     {!stopped && <Do small={small} route={modeRoute} run={stop("quarantine", "Quarantine", "quarantined")}>Quarantine</Do>}

@@ -337,7 +337,10 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 		if args.WorkerID, err = workerOf(t, args.WorkerID); err != nil {
 			return nil, err
 		}
-		evacuated, err := h.isEvacuated(ctx, args.WorkerID) // without only_evacuation, it only decides the note
+		var evacuated bool
+		if args.OnlyEvacuation || mode == entropy.WorkerResume {
+			evacuated, err = h.isEvacuated(ctx, args.WorkerID) // without only_evacuation, it only decides the note
+		}
 		send := mode
 		switch {
 		case !args.OnlyEvacuation:
