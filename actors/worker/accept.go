@@ -465,15 +465,22 @@ func (s *session) startOn(ctx context.Context, ex executor, items []supervisor.S
 
 // takeWithInputs fetches an assignment's inputs, checkpoint and secrets, and then starts it. It refuses the
 // assignment if the fetch fails. If the fetch outlasts acceptBudget, it sends the ACK while the fetch continues.
+// From then on the fetch outlasts the session, as a running job does.
 func (s *session) takeWithInputs(a entropy.Assignment) {
 	if err := s.n.checkUnlocked(s.ctx, &a); err != nil {
 		s.refuse([]entropy.Refusal{refusal(&a, err, true)})
 		return
 	}
+	life, abandon := context.WithCancel(s.n.life)
+	unbind := context.AfterFunc(s.ctx, abandon)
+	ctx, end := s.n.fetches.begin(life, a.AssignmentID)
+	finish := func() {
+		unbind()
+		abandon()
+		end()
+		s.n.secrets.Delete(a.AssignmentID)
+	}
 	fetched := make(chan error, 1)
-	defer s.n.secrets.Delete(a.AssignmentID)
-	ctx, cancel := s.n.fetches.begin(s.ctx, a.AssignmentID)
-	defer cancel()
 	var acked atomic.Bool
 	go func() { fetched <- s.n.equipWithRetry(ctx, &a, &acked) }()
 	timer := time.NewTimer(acceptBudget(&a))
@@ -483,24 +490,26 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 		if err != nil {
 			s.n.dropDir(&a)
 			s.refuse([]entropy.Refusal{refusal(&a, err, entropy.ErrorCode(err) != entropy.CodeInvalid)})
-			return
-		}
-		if agreed := s.ack([]entropy.Assignment{a}); len(agreed) > 0 {
+		} else if agreed := s.ack([]entropy.Assignment{a}); len(agreed) > 0 {
 			s.start(agreed, halt{})
 		} else {
 			s.n.dropDir(&a)
 		}
 	case <-timer.C:
 		acked.Store(true)
-		agreed := s.ack([]entropy.Assignment{a})
-		if len(agreed) == 0 {
-			cancel()
-			if err := <-fetched; err != nil {
-				s.n.log.Debug("fetching inputs was given up", slog.String("job_id", string(a.JobID)), slog.Any("error", err))
-			}
-			s.n.dropDir(&a)
+		if agreed := s.ack([]entropy.Assignment{a}); len(agreed) > 0 {
+			unbind()
+			s.n.fetches.acked.Go(func() {
+				defer finish()
+				s.start(agreed, awaitFetch(ctx, fetched))
+			})
 			return
 		}
-		s.start(agreed, s.fetched(ctx, fetched))
+		abandon()
+		if err := <-fetched; err != nil {
+			s.n.log.Debug("fetching inputs was given up", slog.String("job_id", string(a.JobID)), slog.Any("error", err))
+		}
+		s.n.dropDir(&a)
 	}
+	finish()
 }

@@ -130,6 +130,7 @@ type session struct {
 // sessions runs one session after another, until `life` is canceled or the control plane refuses the first
 // registration. Canceling ctx only stops the node from claiming jobs.
 func (n *Node) sessions(ctx, life context.Context) error {
+	defer n.fetches.acked.Wait()
 	for first := true; life.Err() == nil; first = false {
 		reg, err := n.register(life, first)
 		if err != nil {
@@ -281,6 +282,7 @@ func (s *session) leave(life context.Context) {
 	if life.Err() == nil {
 		return
 	}
+	s.n.fetches.acked.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(life), 3*time.Second)
 	defer cancel()
 	held := s.n.Stats()

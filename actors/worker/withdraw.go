@@ -34,6 +34,8 @@ func (h halt) Error() string { return h.why }
 
 // fetches tracks the assignments whose inputs are being downloaded.
 type fetches struct {
+	acked sync.WaitGroup // goroutines that start an ACKed assignment after its download
+
 	mu     sync.Mutex
 	active map[entropy.AssignmentID]*fetch
 }
@@ -81,9 +83,9 @@ func (f *fetches) stop(stops []entropy.StopDirective) {
 	}
 }
 
-// fetched waits for a fetch, and returns a nonzero halt if the assignment must not run. If the session ended, the job
-// is rerun without counting as a failure.
-func (s *session) fetched(ctx context.Context, done <-chan error) halt {
+// awaitFetch waits for a fetch, and returns a nonzero halt if the assignment must not run. If the worker has abandoned
+// the fetch, the job is rerun without counting as a failure.
+func awaitFetch(ctx context.Context, done <-chan error) halt {
 	var err error
 	select {
 	case err = <-done:
@@ -100,7 +102,7 @@ func (s *session) fetched(ctx context.Context, done <-chan error) halt {
 		return halt{}
 	case ok:
 		return stopped
-	case s.ctx.Err() != nil:
+	case ctx.Err() != nil:
 		return halt{"its worker stopped or registered again while its inputs were being downloaded", entropy.ReasonContract}
 	}
 	return halt{why: "it could not be prepared: " + err.Error()}
