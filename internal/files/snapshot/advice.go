@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Advice on shipping ignored files lifts one of Git's rules, and no other. A line in .entropyignore overrides all of
@@ -14,6 +16,10 @@ import (
 
 // maxAdvice limits the lines of one suggestion. The next run suggests more.
 const maxAdvice = 8
+
+// credentialName matches the usual names of files and directories that hold credentials. No advice ships them.
+var credentialName = lazyregexp.New(`(?i)(^|[^a-z])(secrets?|credentials?)([^a-z]|$)|\.(env|pem|key|p12|pfx)$|` +
+	`^(\.env\..*|\.netrc|kaggle\.json|id_(rsa|ecdsa|ed25519))$`)
 
 // literal turns a path into a pattern that matches only that path.
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `).Replace
@@ -38,6 +44,8 @@ type survey struct {
 	ignored  bool // Git ignores the directory itself
 	budget   int  // entries that may still be read
 	excluded []exclusion
+	reached  bool     // lifting the directory's own rule ships files, which is enough
+	secrets  []string // the credentials that it would ship too
 }
 
 // exclusion is an excluded file or directory.
@@ -48,9 +56,27 @@ type exclusion struct {
 	broad bool           // the rule ignores every name
 }
 
-// linesForDirectory returns the lines of an .entropyignore that ship the ignored files of a directory. It returns none if
-// there are too many files to check.
-func (w *walker) linesForDirectory(dir string, inherited rules) (lines []string) {
+// shipAdvice returns the end of a note, which says how to ship the ignored files of the first directory that may hold data.
+func (w *walker) shipAdvice(dirs []string, inherited rules) string {
+	for _, dir := range dirs {
+		switch lines, complete := w.linesForDirectory(strings.TrimSuffix(dir, "/"), inherited); {
+		case len(lines) == 1:
+			return "; to ship those of " + dir + ", add the line " + lines[0] + " to .entropyignore"
+		case len(lines) > 1:
+			return "; to ship those of " + dir + ", add the lines " + strings.Join(lines, " and ") + " to .entropyignore"
+		case !complete:
+			return "; to ship them, add lines such as !/" + literal(dir) + "*.EXTENSION to .entropyignore"
+		}
+	}
+	return ""
+}
+
+// linesForDirectory returns the lines of an .entropyignore that ship the ignored files of a directory, and whether it has
+// checked all files. If there are too many, it suggests no wildcard.
+func (w *walker) linesForDirectory(dir string, inherited rules) (lines []string, complete bool) {
+	if slices.ContainsFunc(strings.Split(dir, "/"), credentialName().MatchString) {
+		return nil, true
+	}
 	_, ignored := w.gitIgnored[dir]
 	s := survey{w: w, ignored: ignored || w.overruled[dir], budget: maxListed}
 	root, _, _ := strings.Cut(dir, "/") // a rule such as *.jpg affects the neighbors too
@@ -62,10 +88,17 @@ func (w *walker) linesForDirectory(dir string, inherited rules) (lines []string)
 		inherited, _ = inherited.withDir(filepath.Join(w.Dir, parent), w.prefix+parent) // the listing has read these files
 		parent += name + "/"
 	}
-	if !s.walk(root, inherited) {
-		return lines
+	if complete = s.walk(root, inherited); complete && !s.reached {
+		more := linesFor(s.split(dir))
+		if len(more) == 0 {
+			return nil, true
+		}
+		lines = append(lines, more...)
 	}
-	return append(lines, linesFor(s.split(dir))...)
+	for _, secret := range s.secrets[:min(len(s.secrets), maxAdvice)] {
+		lines = append(lines, "/"+literal(secret))
+	}
+	return lines, complete
 }
 
 // walk surveys a directory, given the rules of its parent. It reports whether it has seen everything.
@@ -80,10 +113,10 @@ func (s *survey) walk(dir string, rs rules) bool {
 	}
 	for _, d := range list {
 		x := exclusion{path: dir + "/" + d.Name(), dir: d.IsDir()}
-		hidden := strings.HasPrefix(d.Name(), ".")
+		hidden, secret := strings.HasPrefix(d.Name(), "."), credentialName().MatchString(d.Name())
 		r := rs.match(s.w.prefix+x.path, x.dir)
 		switch ignored := r != nil && !r.negated; {
-		case ignored && (r.own || hidden), d.Name() == ".git", x.dir && ofTool(filepath.Join(local, d.Name())) && (ignored || !hidden):
+		case ignored && (r.own || hidden || secret), d.Name() == ".git", x.dir && ofTool(filepath.Join(local, d.Name())) && (ignored || !hidden):
 			s.excluded = append(s.excluded, x)
 			continue
 		case !x.dir && s.w.known[x.path]: // it is shipped anyway
@@ -95,8 +128,11 @@ func (s *survey) walk(dir string, rs rules) bool {
 			if s.excluded = append(s.excluded, x); !x.broad {
 				continue
 			}
-		case s.ignored && !x.dir && !hidden: // lifting the directory's own rule ships files, which is enough
-			return false
+		case s.ignored && secret:
+			s.secrets = append(s.secrets, x.path)
+			continue
+		case s.ignored && !x.dir && !hidden:
+			s.reached = true
 		}
 		if x.dir && !s.walk(x.path, rs) {
 			return false

@@ -63,6 +63,30 @@ func TestAdviceShipsDataAndNoSecrets(t *testing.T) {
 	}
 }
 
+func TestAdviceNamesNoCredentials(t *testing.T) {
+	for _, c := range []struct{ ignored, secrets, advice string }{
+		{"data/\nconfig/secrets.yaml", "config/secrets.yaml", "!/data/"},
+		{"data/\ncredentials/", "credentials/account.json", "!/data/"},
+		{"data/\nconf/local/**", "conf/local/credentials.yml", "!/data/"},
+		{"data/\ncerts/", "certs/server.key", "!/data/"},
+		{"*.csv\n*.json", "data/kaggle.json", "!/data/a.csv"},
+		{"data/", "data/.env data/raw/id_rsa", "!/data/ and /data/.env and /data/raw/id_rsa"},
+	} {
+		dir := t.TempDir()
+		write(t, dir, map[string]string{".gitignore": c.ignored, "data/a.csv": "x"})
+		for _, name := range strings.Fields(c.secrets) {
+			write(t, dir, map[string]string{name: "x"})
+		}
+		if _, _, notes := shipData(t, dir); !strings.Contains(notes, " "+c.advice+" to .entropyignore") {
+			t.Errorf("%+v: %s", c, notes)
+		}
+		write(t, dir, map[string]string{ownIgnoreFile: strings.ReplaceAll(c.advice, " and ", "\n")})
+		if _, got, notes := shipData(t, dir); !slices.Equal(got, []string{"data/a.csv"}) || strings.Contains(notes, "to ship") {
+			t.Errorf("%+v ships %q: %s", c, got, notes)
+		}
+	}
+}
+
 func TestWarnsOfWildcardThatShipsSecrets(t *testing.T) {
 	for own, want := range map[string]string{
 		"!/data/\n!/data/**":                       "the line !/data/** in .entropyignore also uploads paths that other rules exclude, such as data/.env, data/set/.git, data/a.pem;",

@@ -48,13 +48,7 @@ func (w *walker) noteOmissions(inherited rules) {
 	}
 	if len(w.lacking) > 0 {
 		dirs := slices.Sorted(maps.Keys(w.lacking))
-		advice := "; to ship them, add lines such as !/" + literal(dirs[0]) + "*.EXTENSION to .entropyignore"
-		if lines := w.linesForDirectory(strings.TrimSuffix(dirs[0], "/"), inherited); len(lines) == 1 {
-			advice = "; to ship those of " + dirs[0] + ", add the line " + lines[0] + " to .entropyignore"
-		} else if len(lines) > 1 {
-			advice = "; to ship those of " + dirs[0] + ", add the lines " + strings.Join(lines, " and ") + " to .entropyignore"
-		}
-		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+advice)
+		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+w.shipAdvice(dirs, inherited))
 	}
 	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return
