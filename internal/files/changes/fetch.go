@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -202,7 +203,7 @@ func (f *fetcher) chooseTimes(ctx context.Context, needed []*change) error {
 	limit, edited := time.Now(), ""
 	for i := range files {
 		e := &files[i]
-		if e.Kind != tree.File {
+		if ext := path.Ext(e.Path); e.Kind != tree.File || ext == ".log" || ext == ".out" { // a log, such as that of tee, is not edited
 			continue
 		}
 		local := f.dir.version(ctx, e.Path)
