@@ -110,6 +110,22 @@ func TestARetryPrefersAnotherWorkerForABoundedTime(t *testing.T) {
 	y.gets("a", true, "as the only worker")
 }
 
+func TestExplainsHowLongABrakeHoldsARetry(t *testing.T) {
+	y := newYard(t, "a", "busy")
+	y.submit(2, entropy.JobSpec{})
+	y.claim("busy")
+	id := y.claim("a")
+	y.fail(id)
+	y.SetBrakes(&brake.Set{Brakes: []brake.Brake{{Worker: "a", Tenant: entropy.DefaultTenant}}})
+	y.now = y.now.Add(time.Minute)
+	if hurdles, _ := y.Explain(id, y.now); !strings.Contains(fmt.Sprint(hurdles), "it gets this retry in 9m") {
+		t.Errorf("explained as %v", hurdles)
+	}
+	y.gets("a", false, "during the wait")
+	y.now = y.now.Add(9 * time.Minute)
+	y.gets("a", true, "after the wait")
+}
+
 func TestAnActorTriesASecondWorkerBeforeItRejectsAMessage(t *testing.T) {
 	for name, c := range map[string]struct {
 		second entropy.WorkerID // where the second attempt fails

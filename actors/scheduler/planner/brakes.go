@@ -253,6 +253,9 @@ func (x *explainer) braked(n *node, code string) {
 	if x.now.Before(until) {
 		next = "its next trial is in " + until.Sub(x.now).Round(time.Second).String()
 	}
+	if left := retryPatience(b).Seconds() - (x.p.now - x.e.since); left > 0 && len(x.g.failedOn) > 0 && x.g.nodes == nil {
+		next = "it gets this retry in " + time.Duration(left*float64(time.Second)).Round(time.Second).String() + " at the earliest"
+	}
 	x.add(code, "entropy worker resume "+string(b.Worker), "worker %s has room but is %s for such jobs: %s; %s, and it returns by itself once repaired; "+
 		"resume it only after a repair, because that ends its remedies for all tenants", b.Worker, code, b.Reason, next)
 }
