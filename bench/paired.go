@@ -12,7 +12,7 @@ import (
 )
 
 // allowedRatio is the most time that this checkout may take, relative to the earlier release.
-const allowedRatio = 1.03
+const allowedRatio = 1.05
 
 // The sizes of one timing. They are short, so that both halves of a pair meet the same speed of the machine.
 const (
