@@ -1,25 +1,23 @@
 package snapshot
 
 import (
+	"cmp"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
-// Advice on shipping ignored files lifts one of Git's rules, and no other. A line in .entropyignore overrides all of
-// them, so a wildcard is suggested only if it matches nothing that stays for another reason, such as a key.
+// Only the user can tell data from credentials. Lines are therefore suggested only for the largest ignored data, and only
+// until an .entropyignore ships something. They lift one of Git's rules. A line in .entropyignore overrides all of them,
+// so a wildcard is suggested only if it matches nothing that stays for another reason, such as a key.
 
-// maxAdvice limits the lines of one suggestion. The next run suggests more.
-const maxAdvice = 8
-
-// credentialName matches the usual names of files and directories that hold credentials. No advice ships them.
-var credentialName = lazyregexp.New(`(?i)(^|[^a-z])(secrets?|credentials?)([^a-z]|$)|\.(env|pem|key|p12|pfx)$|` +
-	`^(\.env\..*|\.netrc|kaggle\.json|id_(rsa|ecdsa|ed25519))$`)
+const (
+	maxAdvice  = 8   // lines of one suggestion
+	maxWeighed = 100 // files by which a directory's size is estimated
+)
 
 // literal turns a path into a pattern that matches only that path.
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `).Replace
@@ -38,45 +36,77 @@ func (s *Snapshot) LinesToShip(file string) []string {
 	return lines[:needed]
 }
 
+// shipAdvice returns the end of a note, which says how to ship the ignored files of some directories.
+func (w *walker) shipAdvice(dirs []string, inherited rules) string {
+	if w.reincludes {
+		return includeHint + ", unless it holds credentials"
+	}
+	dir, most := "", int64(-1)
+	for _, d := range dirs {
+		if size := w.weigh(w.lacking[d]); size > most {
+			dir, most = d, size
+		}
+	}
+	var lift string
+	if name := strings.TrimSuffix(dir, "/"); w.lacking[path.Dir(name)+"/"] != nil { // a rule such as data/* hides its neighbors too
+		if r := w.gitIgnored[name].match(w.prefix+name, true); r != nil && r.matchesAnyName(w.prefix+name, true) {
+			dir, lift = path.Dir(name)+"/", r.id()
+		}
+	}
+	add := "lines such as !/" + literal(dir) + "*.EXTENSION"
+	if lines := w.linesForDirectory(strings.TrimSuffix(dir, "/"), inherited, lift); len(lines) == 1 {
+		add = "the line " + lines[0]
+	} else if len(lines) > 1 {
+		add = "the lines " + strings.Join(lines, " and ")
+	}
+	return "; to ship those of " + dir + ", add " + add + " to .entropyignore, unless they include credentials"
+}
+
+// weigh returns the size of the first files at or below some paths.
+func (w *walker) weigh(names []string) (size int64) {
+	left := maxWeighed
+	for i := 0; i < len(names) && left > 0; i++ {
+		_ = filepath.WalkDir(filepath.Join(w.Dir, names[i]), func(_ string, d fs.DirEntry, err error) error {
+			if err == nil && !d.IsDir() {
+				size, left = size+sizeOf(d), left-1
+			}
+			if left == 0 {
+				return fs.SkipAll
+			}
+			return nil
+		})
+	}
+	return size
+}
+
+// sizeOf returns a file's size, which counts as at least one byte.
+func sizeOf(d fs.DirEntry) int64 {
+	if info, err := d.Info(); err == nil {
+		return max(1, info.Size())
+	}
+	return 1
+}
+
 // survey lists what the rules exclude below one directory.
 type survey struct {
 	w        *walker
 	ignored  bool // Git ignores the directory itself
 	budget   int  // entries that may still be read
 	excluded []exclusion
-	reached  bool     // lifting the directory's own rule ships files, which is enough
-	secrets  []string // the credentials that it would ship too
 }
 
 // exclusion is an excluded file or directory.
 type exclusion struct {
 	path  string
 	dir   bool
-	by    *regexp.Regexp // identifies Git's rule; nil if no advice may ship the path
-	broad bool           // the rule ignores every name
+	size  int64
+	by    string // the id of Git's rule; "" if no advice may ship the path
+	broad bool   // the rule ignores every name
 }
 
-// shipAdvice returns the end of a note, which says how to ship the ignored files of the first directory that may hold data.
-func (w *walker) shipAdvice(dirs []string, inherited rules) string {
-	for _, dir := range dirs {
-		switch lines, complete := w.linesForDirectory(strings.TrimSuffix(dir, "/"), inherited); {
-		case len(lines) == 1:
-			return "; to ship those of " + dir + ", add the line " + lines[0] + " to .entropyignore"
-		case len(lines) > 1:
-			return "; to ship those of " + dir + ", add the lines " + strings.Join(lines, " and ") + " to .entropyignore"
-		case !complete:
-			return "; to ship them, add lines such as !/" + literal(dir) + "*.EXTENSION to .entropyignore"
-		}
-	}
-	return ""
-}
-
-// linesForDirectory returns the lines of an .entropyignore that ship the ignored files of a directory, and whether it has
-// checked all files. If there are too many, it suggests no wildcard.
-func (w *walker) linesForDirectory(dir string, inherited rules) (lines []string, complete bool) {
-	if slices.ContainsFunc(strings.Split(dir, "/"), credentialName().MatchString) {
-		return nil, true
-	}
+// linesForDirectory returns the lines of an .entropyignore that ship the ignored files of a directory. It returns none if
+// there are too many files to check. If the rule to lift is "", it is the one that excludes most.
+func (w *walker) linesForDirectory(dir string, inherited rules, lift string) (lines []string) {
 	_, ignored := w.gitIgnored[dir]
 	s := survey{w: w, ignored: ignored || w.overruled[dir], budget: maxListed}
 	root, _, _ := strings.Cut(dir, "/") // a rule such as *.jpg affects the neighbors too
@@ -88,17 +118,10 @@ func (w *walker) linesForDirectory(dir string, inherited rules) (lines []string,
 		inherited, _ = inherited.withDir(filepath.Join(w.Dir, parent), w.prefix+parent) // the listing has read these files
 		parent += name + "/"
 	}
-	if complete = s.walk(root, inherited); complete && !s.reached {
-		more := linesFor(s.split(dir))
-		if len(more) == 0 {
-			return nil, true
-		}
-		lines = append(lines, more...)
+	if !s.walk(root, inherited) {
+		return lines
 	}
-	for _, secret := range s.secrets[:min(len(s.secrets), maxAdvice)] {
-		lines = append(lines, "/"+literal(secret))
-	}
-	return lines, complete
+	return append(lines, linesFor(s.split(cmp.Or(lift, s.heaviestRule(dir))))...)
 }
 
 // walk surveys a directory, given the rules of its parent. It reports whether it has seen everything.
@@ -113,26 +136,23 @@ func (s *survey) walk(dir string, rs rules) bool {
 	}
 	for _, d := range list {
 		x := exclusion{path: dir + "/" + d.Name(), dir: d.IsDir()}
-		hidden, secret := strings.HasPrefix(d.Name(), "."), credentialName().MatchString(d.Name())
+		hidden := strings.HasPrefix(d.Name(), ".")
 		r := rs.match(s.w.prefix+x.path, x.dir)
 		switch ignored := r != nil && !r.negated; {
-		case ignored && (r.own || hidden || secret), d.Name() == ".git", x.dir && ofTool(filepath.Join(local, d.Name())) && (ignored || !hidden):
+		case ignored && (r.own || hidden), d.Name() == ".git", x.dir && ofTool(filepath.Join(local, d.Name())) && (ignored || !hidden):
 			s.excluded = append(s.excluded, x)
 			continue
 		case !x.dir && s.w.known[x.path]: // it is shipped anyway
 		case ignored:
-			x.by, x.broad = r.pattern, true
+			x.by, x.broad, x.size = r.id(), true, sizeOf(d)
 			if byName := rs.matchByName(s.w.prefix+x.path, x.dir); byName != nil && !byName.negated {
-				x.by, x.broad = byName.pattern, false
+				x.by, x.broad = byName.id(), false
 			}
 			if s.excluded = append(s.excluded, x); !x.broad {
 				continue
 			}
-		case s.ignored && secret:
-			s.secrets = append(s.secrets, x.path)
-			continue
-		case s.ignored && !x.dir && !hidden:
-			s.reached = true
+		case s.ignored && !x.dir && !hidden: // lifting the directory's own rule ships files, which is enough
+			return false
 		}
 		if x.dir && !s.walk(x.path, rs) {
 			return false
@@ -141,20 +161,24 @@ func (s *survey) walk(dir string, rs rules) bool {
 	return true
 }
 
-// split finds the rule that excludes most files below dir. It returns what that rule excludes, with any excluded
-// directories above, and the remaining exclusions.
-func (s *survey) split(dir string) (wanted, others []exclusion) {
-	counts, most := map[*regexp.Regexp]int{}, (*regexp.Regexp)(nil)
+// heaviestRule returns the rule that excludes most bytes below dir.
+func (s *survey) heaviestRule(dir string) (most string) {
+	sizes := map[string]int64{}
 	for _, x := range s.excluded {
-		if x.by != nil && !x.dir && strings.HasPrefix(x.path, dir+"/") {
-			if counts[x.by]++; counts[x.by] > counts[most] || counts[x.by] == counts[most] && x.broad {
+		if x.by != "" && !x.dir && strings.HasPrefix(x.path, dir+"/") {
+			if sizes[x.by] += x.size; sizes[x.by] > sizes[most] || sizes[x.by] == sizes[most] && x.broad {
 				most = x.by
 			}
 		}
 	}
+	return most
+}
+
+// split returns what a rule excludes, with any excluded directories above, and the remaining exclusions.
+func (s *survey) split(by string) (wanted, others []exclusion) {
 	parents := map[string]bool{}
 	for _, x := range slices.Backward(s.excluded) { // a directory comes after its content
-		if !parents[x.path] && (x.by == nil || x.by != most) {
+		if !parents[x.path] && (x.by == "" || x.by != by) {
 			others = append(others, x)
 			continue
 		}

@@ -35,6 +35,7 @@ func TestAdviceShipsDataAndNoSecrets(t *testing.T) {
 		{root: "data/*", data: "a.csv part-0 raw/b.csv", secrets: "raw/key.pem", advice: "!/data/[!.]*"},
 		{root: "data/*", data: "a.csv b.json", secrets: "credentials.json", advice: "!/data/*.csv and !/data/b.json and !/data/[!.]*/"},
 		{root: "data/*", own: "/data/big.bin", data: "a.csv b.csv", secrets: "big.bin", advice: "!/data/*.csv and !/data/[!.]*/"},
+		{root: "data/*", data: "raw/a.csv raw/b.csv", secrets: "credentials.json", advice: "!/data/[!.]*/"},
 		{root: "data/**", data: "a.csv raw/b.csv", advice: "!/data/**/[!.]*"},
 		{nested: "*", data: "a.csv raw/b.csv", secrets: "raw/key.pem", advice: "!/data/**/*.csv and !/data/**/[!.]*/"},
 		{root: "*.jpg", data: "cat/1.jpg dog/1.jpg", secrets: "dog/key.pem", advice: "!/data/**/*.jpg"},
@@ -63,25 +64,26 @@ func TestAdviceShipsDataAndNoSecrets(t *testing.T) {
 	}
 }
 
-func TestAdviceNamesNoCredentials(t *testing.T) {
-	for _, c := range []struct{ ignored, secrets, advice string }{
-		{"data/\nconfig/secrets.yaml", "config/secrets.yaml", "!/data/"},
-		{"data/\ncredentials/", "credentials/account.json", "!/data/"},
-		{"data/\nconf/local/**", "conf/local/credentials.yml", "!/data/"},
-		{"data/\ncerts/", "certs/server.key", "!/data/"},
-		{"*.csv\n*.json", "data/kaggle.json", "!/data/a.csv"},
-		{"data/", "data/.env data/raw/id_rsa", "!/data/ and /data/.env and /data/raw/id_rsa"},
+// A user who follows every suggestion ships her data and nothing else. The note still names what is missing.
+func TestAdviceIsOnlyForTheLargestData(t *testing.T) {
+	for _, c := range []struct{ ignored, private, advice, named string }{
+		{"data/\nconfig/secrets.yaml", "config/secrets.yaml", "!/data/", "those include config/secrets.yaml;"},
+		{"data/\ncredentials/", "credentials/account.json", "!/data/", "files: credentials/;"},
+		{"data/\nconf/local/**", "conf/local/db.yml conf/local/s3.yml", "!/data/", "those include conf/local/db.yml, conf/local/s3.yml;"},
+		{"data/\ntoken.json", "data/token.json", "!/data/", "those include data/token.json;"},
+		{"*.txt\n*.json", "data/a.json data/b.json", "!/data/the-secret-garden.txt", "those include data/a.json, data/b.json;"},
 	} {
 		dir := t.TempDir()
-		write(t, dir, map[string]string{".gitignore": c.ignored, "data/a.csv": "x"})
-		for _, name := range strings.Fields(c.secrets) {
-			write(t, dir, map[string]string{name: "x"})
+		write(t, dir, map[string]string{".gitignore": c.ignored, "data/the-secret-garden.txt": strings.Repeat("x", 100)})
+		for _, name := range strings.Fields(c.private) {
+			write(t, dir, map[string]string{name: "key"})
 		}
-		if _, _, notes := shipData(t, dir); !strings.Contains(notes, " "+c.advice+" to .entropyignore") {
+		if _, _, notes := shipData(t, dir); !strings.Contains(notes, "add the line "+c.advice+" to .entropyignore, unless") {
 			t.Errorf("%+v: %s", c, notes)
 		}
-		write(t, dir, map[string]string{ownIgnoreFile: strings.ReplaceAll(c.advice, " and ", "\n")})
-		if _, got, notes := shipData(t, dir); !slices.Equal(got, []string{"data/a.csv"}) || strings.Contains(notes, "to ship") {
+		write(t, dir, map[string]string{ownIgnoreFile: c.advice})
+		_, got, notes := shipData(t, dir)
+		if !slices.Equal(got, []string{"data/the-secret-garden.txt"}) || strings.Contains(notes, "!/") || !strings.Contains(notes, c.named) {
 			t.Errorf("%+v ships %q: %s", c, got, notes)
 		}
 	}

@@ -66,6 +66,9 @@ func (rs rules) matchExcept(path string, dir bool, skip func(*rule) bool) (git *
 	return git
 }
 
+// id identifies a rule, also after its file has been read again.
+func (r *rule) id() string { return r.base + "\n" + r.text }
+
 // matches reports whether r matches a path.
 func (r *rule) matches(path string, dir bool) bool { return rules{*r}.match(path, dir) != nil }
 

@@ -41,7 +41,7 @@ func (w *walker) addLayout(local, name string, d fs.DirEntry) {
 		return
 	}
 	if w.addSkeleton(local, name, d, new(maxListed)) && top != "." { // the summary names the ignored files at the top
-		w.lacking[top+"/"] = true
+		w.lacking[top+"/"] = append(w.lacking[top+"/"], name)
 	}
 }
 

@@ -14,16 +14,17 @@ import (
 
 // omissions records what a project leaves out although its user may expect it.
 type omissions struct {
-	home       string           // the user's home directory, with symlinks resolved; "" if it is unknown
-	hidden     []string         // its entries that start with a dot
-	gitIgnored map[string]rules // the paths that only Git's rules exclude, and the rules in effect there
-	known      map[string]bool  // for Options.ShipKnown: those files and their directories; nil until it is needed
-	overruled  map[string]bool  // the known paths that Git's rules exclude
-	lacking    map[string]bool  // the ignored directories that are shipped without some of their files
+	home       string              // the user's home directory, with symlinks resolved; "" if it is unknown
+	hidden     []string            // its entries that start with a dot
+	gitIgnored map[string]rules    // the paths that only Git's rules exclude, and the rules in effect there
+	known      map[string]bool     // for Options.ShipKnown: those files and their directories; nil until it is needed
+	overruled  map[string]bool     // the known paths that Git's rules exclude
+	lacking    map[string][]string // the directories that are shipped without some ignored files, and the excluded paths
+	reincludes bool                // an .entropyignore ships something
 }
 
 func newOmissions() omissions {
-	o := omissions{gitIgnored: map[string]rules{}, lacking: map[string]bool{}}
+	o := omissions{gitIgnored: map[string]rules{}, lacking: map[string][]string{}}
 	if home, err := os.UserHomeDir(); err == nil {
 		o.home, _ = filepath.EvalSymlinks(home) // a missing directory is in no project
 	}
@@ -48,7 +49,15 @@ func (w *walker) noteOmissions(inherited rules) {
 	}
 	if len(w.lacking) > 0 {
 		dirs := slices.Sorted(maps.Keys(w.lacking))
-		w.Notes = append(w.Notes, "these directories are in the copy without their ignored files: "+human.Some(dirs, 5)+w.shipAdvice(dirs, inherited))
+		note := "these directories are in the copy without their ignored files: " + human.Some(dirs, 5)
+		var files []string
+		for _, dir := range dirs {
+			files = append(files, slices.DeleteFunc(slices.Clone(w.lacking[dir]), func(name string) bool { return name+"/" == dir })...)
+		}
+		if len(files) > 0 {
+			note += "; those include " + human.Some(files, 5)
+		}
+		w.Notes = append(w.Notes, note+w.shipAdvice(dirs, inherited))
 	}
 	if len(w.gitIgnored) == 0 || w.options.ShipKnown {
 		return

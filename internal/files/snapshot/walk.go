@@ -127,6 +127,7 @@ func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 		}
 		return true
 	case r != nil && r.own && (r.dotted || !hidden):
+		w.reincludes = true
 		w.checkExposure(at.rules, r, name, dir)
 		return false
 	}
