@@ -39,7 +39,7 @@ func (s *Snapshot) LinesToShip(file string) []string {
 // shipAdvice returns the end of a note, which says how to ship the ignored files of some directories.
 func (w *walker) shipAdvice(dirs []string, inherited rules) string {
 	if w.reincludes {
-		return includeHint + ", unless it holds credentials"
+		return "; to ship them, add !PATH or !DIRECTORY/*.EXTENSION to .entropyignore, unless they include credentials"
 	}
 	dir, most := "", int64(-1)
 	for _, d := range dirs {
