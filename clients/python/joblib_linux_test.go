@@ -47,6 +47,7 @@ func TestGridSearchSurvivesKills(t *testing.T) {
 	search := laptop.Start("search", `env -C /tmp/source/tests/search PYTHONPATH=/tmp/source "$HOME/env/bin/python" search.py`)
 	doomed.Until("test -e /tmp/reached")
 	survivor.Until("test -e /tmp/reached")
+	laptop.Until("test $(entropy jobs --state running -o jsonl | wc -l) -ge 2") // a worker may report a start later
 
 	doomed.Reboot()
 	control.Kill()

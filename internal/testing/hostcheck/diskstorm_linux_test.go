@@ -253,5 +253,5 @@ func slowLink(t *testing.T) {
 	p.paired()
 	t.Logf("%d MB: the pairing ended %d times", 2*size, p.pairing("a")-before)
 	p.killPrimary()
-	p.until("entropy release large; entropy wait large")
+	p.until("entropy release large; entropy wait --timeout 10s large") // the release fails until the standby serves
 }
