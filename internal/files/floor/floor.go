@@ -81,6 +81,6 @@ func (s Space) check(disk string, n, item, promised int64) error {
 		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the %s for %s: %s, and holds at most %s of files",
 			disk, human.Size(item), tooSmall, human.Size(most)).WithHint("%s", AdviceFor(tooSmall))
 	}
-	return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the %s for %s: files may take %s more, because %s stay free for the journal",
+	return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the %s for %s: files may take %s more, because %s must stay free",
 		disk, human.Size(n), human.Size(max(0, s.Room()-promised)), human.Size(s.Floor)).WithHint(Advice)
 }
