@@ -199,4 +199,9 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 	if _, err := service.Retry(ctx, "old", entropy.Operation{ID: "retry"}); !strings.Contains(fmt.Sprint(err), "entropy retry old --here") {
 		t.Errorf("a retry: %v", err)
 	}
+	old, err := service.Job(ctx, "old")
+	m.must(err)
+	if _, err := onlyResult(service.Submit(ctx, []entropy.Submission{{ID: "clone", Spec: old.Spec}})); !strings.Contains(fmt.Sprint(err), "there with --here") {
+		t.Errorf("a clone: %v", err)
+	}
 }

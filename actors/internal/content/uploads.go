@@ -125,9 +125,8 @@ func (c *Checker) Check(ctx context.Context, spec *entropy.JobSpec) error {
 	}
 	for _, t := range spec.Trees() {
 		if !c.trees[t.SHA256+t.Times] {
-			if err := c.checkTree(ctx, t); entropy.ErrorCode(err) == entropy.CodeInvalid && retriesHere(spec, t) {
-				return entropy.Errorf(entropy.CodeInvalid, "the directory that job %s shipped is no longer stored", spec.RetryOf).
-					WithHint("to ship the directory as it is now, run there: entropy retry %s --here", spec.RetryOf)
+			if err := c.checkTree(ctx, t); entropy.ErrorCode(err) == entropy.CodeInvalid && isHereProject(spec, t) {
+				return directoryNotStored(spec)
 			} else if err != nil {
 				return err
 			}
@@ -137,9 +136,19 @@ func (c *Checker) Check(ctx context.Context, spec *entropy.JobSpec) error {
 	return nil
 }
 
-// retriesHere reports whether a tree is the project of a retried --here job.
-func retriesHere(spec *entropy.JobSpec, t entropy.Tree) bool {
-	return spec.Here != nil && spec.RetryOf != "" && spec.Project != nil && t.SHA256 == spec.Project.SHA256
+// isHereProject reports whether a tree is the directory that a --here job ships.
+func isHereProject(spec *entropy.JobSpec, t entropy.Tree) bool {
+	return spec.Here != nil && spec.Project != nil && t.SHA256 == spec.Project.SHA256
+}
+
+// directoryNotStored returns the error for a retry or a clone of a --here job whose project was released or deleted.
+func directoryNotStored(spec *entropy.JobSpec) error {
+	if spec.RetryOf == "" {
+		return entropy.Errorf(entropy.CodeInvalid, "the directory that the job shipped is no longer stored").
+			WithHint("to ship the directory as it is now, run the command there with --here")
+	}
+	return entropy.Errorf(entropy.CodeInvalid, "the directory that job %s shipped is no longer stored", spec.RetryOf).
+		WithHint("to ship the directory as it is now, run there: entropy retry %s --here", spec.RetryOf)
 }
 
 func (c *Checker) checkTree(ctx context.Context, t entropy.Tree) error {
