@@ -51,9 +51,10 @@ func (b *blob) entries() []tree.Entry { return slices.Concat(b.files, b.copies) 
 // [Packed.Upload] reports its errors.
 func (l *List) Pack(ctx context.Context, dir string) *Packed {
 	slices.SortFunc(l.Entries, func(a, b tree.Entry) int { return tree.ComparePaths(a.Path, b.Path) })
-	p := l.pack(ctx, dir, tree.Packer{})
+	largeSums := map[string]string{}
+	p := l.pack(ctx, dir, tree.Packer{}, largeSums)
 	if len(p.blobs) > maxBlobs {
-		p = l.pack(ctx, dir, tree.Packer{Fill: true})
+		p = l.pack(ctx, dir, tree.Packer{Fill: true}, largeSums)
 	}
 	if len(p.blobs) > maxBlobs {
 		p.blobs, p.problem = p.blobs[:maxBlobs], errors.New("the job changed too many large files")
@@ -82,14 +83,15 @@ func (p *Packed) Large() (files []entropy.Artifact) {
 // packing builds a [Packed].
 type packing struct {
 	Packed
-	packer  tree.Packer
-	byHash  map[string]*blob
-	open    []tree.Entry // the files of the unfinished pack
-	openSum hash.Hash
+	packer    tree.Packer
+	byHash    map[string]*blob
+	open      []tree.Entry // the files of the unfinished pack
+	openSum   hash.Hash
+	largeSums map[string]string // the hashes of large files by path, so that a second packing need not read them
 }
 
-func (l *List) pack(ctx context.Context, dir string, packer tree.Packer) *Packed {
-	p := packing{Packed: Packed{list: l, dir: dir}, byHash: map[string]*blob{}, openSum: sha256.New()}
+func (l *List) pack(ctx context.Context, dir string, packer tree.Packer, largeSums map[string]string) *Packed {
+	p := packing{Packed: Packed{list: l, dir: dir}, byHash: map[string]*blob{}, openSum: sha256.New(), largeSums: largeSums}
 	if l.Problem != "" {
 		p.problem = errors.New(l.Problem)
 	}
@@ -142,11 +144,14 @@ func (p *packing) add(ctx context.Context, e tree.Entry) error {
 }
 
 // hash returns the hash of a file, and also the content of a small one.
-func (p *Packed) hash(ctx context.Context, e *tree.Entry) (sum string, content []byte, _ error) {
+func (p *packing) hash(ctx context.Context, e *tree.Entry) (sum string, content []byte, _ error) {
 	if e.Size < tree.LargeFile {
 		content = make([]byte, e.Size)
 		err := p.read(e, content)
 		return tree.Sum(content), content, err
+	}
+	if sum, ok := p.largeSums[e.Path]; ok {
+		return sum, nil, nil
 	}
 	f, err := p.openFile(e)
 	if err != nil {
@@ -156,6 +161,7 @@ func (p *Packed) hash(ctx context.Context, e *tree.Entry) (sum string, content [
 	if sum, err = collect.Hash(ctx, f, e.Size); err != nil {
 		return "", nil, cmp.Or(ctx.Err(), errAltered)
 	}
+	p.largeSums[e.Path] = sum
 	return sum, nil, nil
 }
 
