@@ -3,6 +3,7 @@ package changes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -81,6 +82,14 @@ func (l *listing) lack(err error) {
 		l.Notef("warning: %v", err)
 	}
 }
+
+// undeliveredError reports files that the control plane does not have and will not get.
+type undeliveredError struct{ error }
+
+func (e undeliveredError) Unwrap() error { return e.error }
+
+// Undelivered reports whether a fetch failed for files that their worker will not deliver, so that another fetch cannot help.
+func Undelivered(err error) bool { return errors.As(err, new(undeliveredError)) }
 
 func notEnded(j *entropy.Job) error {
 	err := entropy.Errorf(entropy.CodeConflict, "job %s is %s; fetch it again when it has ended", shipped.Name(j), j.State)
@@ -226,7 +235,7 @@ func (l *listing) addAttempt(ctx context.Context, j *entropy.Job, t *entropy.Att
 // readDelivery returns the changes of a delivery, and records what is missing from them.
 func (l *listing) readDelivery(ctx context.Context, j *entropy.Job, t *entropy.Attempt, d *entropy.FileDelivery) (shipped.State, error) {
 	if d.Problem != "" && !d.Pending { // CheckArrived reports the others
-		l.lack(fmt.Errorf("job %s on worker %s: %s", shipped.Name(j), shipped.WorkerOf(t, d.AssignmentID), d.Problem))
+		l.lack(undeliveredError{fmt.Errorf("job %s on worker %s: %s", shipped.Name(j), shipped.WorkerOf(t, d.AssignmentID), d.Problem)})
 	}
 	if d.Changes == nil {
 		return shipped.State{}, nil

@@ -51,7 +51,7 @@ func (l *listing) addLost(ctx context.Context, j *entropy.Job) error {
 		t := &j.Attempts[i]
 		for _, line := range shipped.LostCopies(j, t) {
 			if t.Number == j.Attempt {
-				l.lack(entropy.Errorf(entropy.CodeConflict, "job %s: %s", shipped.Name(j), line))
+				l.lack(undeliveredError{entropy.Errorf(entropy.CodeConflict, "job %s: %s", shipped.Name(j), line)})
 			} else {
 				l.Notef("warning: job %s: %s", shipped.Name(j), line)
 			}

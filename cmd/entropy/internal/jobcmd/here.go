@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/files/changes"
 	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
@@ -86,11 +87,14 @@ func fetchHere(ctx context.Context, a *cli.App, service cli.Client, j *entropy.J
 	if paths.Len() > 0 {
 		a.Notef("fetched %s", human.Some(strings.Split(strings.TrimSuffix(paths.String(), "\n"), "\n"), 3))
 	}
-	if err != nil {
-		cause, _ := cli.Describe(err)
-		return fmt.Errorf("job %[1]s %s, but not all its files were fetched: %s; to try again, run: entropy fetch %[1]s", cli.JobRef(j), EndOf(j), cause)
+	if err == nil {
+		return nil
 	}
-	return nil
+	cause, _ := cli.Describe(err)
+	if !changes.Undelivered(err) {
+		cause += "; to try again, run: entropy fetch " + cli.JobRef(j)
+	}
+	return fmt.Errorf("job %s %s, but not all its files were fetched: %s", cli.JobRef(j), EndOf(j), cause)
 }
 
 // finish fetches the files of a job that has ended, or says how to, and prints its notes. A signal interrupts the fetch.
