@@ -58,9 +58,12 @@ func TestASyncedFileOutlastsAPowerCut(t *testing.T) {
 		entropy submit --id train --here --project . --no-retry -- sh -ec 'test $(stat -f -c %%T .) = overlayfs
 			for n in 1 2; do seq $n 20000 > tmp; sync tmp; mv tmp model; sync .; done; echo $PPID $$ > $0/pids; exec sleep 1000' %s`, bed.Dir)
 	user.Until("test -s pids")
+	supervisor := strings.TrimSpace(bed.Read("w/worker-state/supervisor.lock"))
 	worker.Kill()
 	shutDownDisk(t, bed.Dir+"/w")
-	bed.Sh("kill -9 $(cat pids); umount -l w; cp --sparse=always disk copy; mount -o loop copy w")
+	bed.Sh("kill -9 %s $(cat pids) || true", supervisor) // one may have ended because another was killed
+	bed.Until("! grep -qs supervisor /proc/%s/cmdline", supervisor)
+	bed.Sh("umount -l w; cp --sparse=always disk copy; mount -o loop copy w")
 	worker.Restart()
 	user.Until("cd lab; entropy fetch train || true; test -e job-1.attempt-1.files/model")
 	user.Sh("seq 2 20000 | cmp - lab/job-1.attempt-1.files/model")
