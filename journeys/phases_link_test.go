@@ -2,6 +2,7 @@ package journeys
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -30,6 +32,7 @@ type link struct {
 	target *url.URL
 	route  string          // the method and the path prefix of the transfers that are held; "" for none
 	bytes  map[string]int  // what those transfers have moved, by job; downloads of inputs have the key ""
+	log    []string        // the requests and responses of those transfers
 	up     context.Context // canceled by a cut
 	cut    context.CancelFunc
 }
@@ -88,6 +91,20 @@ func (l *link) most() (n int) {
 	return n
 }
 
+// record adds a step of a job's transfer to the log.
+func (l *link) record(job, step string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.log = append(l.log, fmt.Sprintf("%s job %s, after %d bytes: %s", time.Now().Format(time.StampMilli), job, l.bytes[job], step))
+}
+
+// history returns the log, for the message of a failed test.
+func (l *link) history() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Join(l.log, "\n")
+}
+
 func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.mu.Lock()
 	target, up, held := l.target, l.up, l.route != "" && strings.HasPrefix(r.Method+" "+r.URL.Path, l.route)
@@ -99,6 +116,9 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(up, cancel)()
 	job := r.URL.Query().Get("job")
+	if held {
+		l.record(job, r.URL.RequestURI()+" "+r.Header.Get("Range"))
+	}
 	if held && r.ContentLength != 0 {
 		r.Body = &heldBody{r.Body, ctx, l, job}
 	}
@@ -106,6 +126,9 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Director: func(r *http.Request) { r.URL.Scheme, r.URL.Host = target.Scheme, target.Host },
 		ModifyResponse: func(answer *http.Response) error {
 			answer.Header.Del(entropy.HeaderPlanes) // the worker must not learn a way around the link
+			if held {
+				l.record(job, answer.Status)
+			}
 			if held && r.Method == http.MethodGet {
 				answer.Body = &heldBody{answer.Body, ctx, l, job}
 			}

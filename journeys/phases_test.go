@@ -97,7 +97,7 @@ func TestPhases(t *testing.T) {
 				l.unlock("run")
 				l.check(p, want)
 				if moved := l.link.most(); moved >= largeFile+holdAfter {
-					t.Errorf("a transfer began again: it moved %d bytes for a file of %d", moved, largeFile)
+					t.Errorf("a transfer began again: it moved %d bytes for a file of %d\n%s", moved, largeFile, l.link.history())
 				}
 			})
 		}
