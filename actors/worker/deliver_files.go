@@ -93,7 +93,7 @@ func (s *session) deliverFiles() {
 			return
 		}
 		r := next[0]
-		if !s.n.out.current(r) {
+		if !s.n.out.current(r) || s.n.out.isWithdrawn(r) { // the amended result delivers the files
 			continue
 		}
 		switch err := s.deliverFilesOf(r); {

@@ -3,10 +3,14 @@ package worker
 import (
 	"context"
 	"io"
+	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // slowInputs is a control plane whose input downloads start but never finish.
@@ -67,5 +71,53 @@ func TestCancelDuringCollection(t *testing.T) {
 	f.cancel(a)
 	if j := f.awaitState(t, a, entropy.Canceled); !j.AwaitsFiles(a.id) {
 		t.Errorf("%+v", j.LastAttempt())
+	}
+}
+
+// staleStop is a control plane whose answer to an earlier heartbeat overtakes its first answer to a completion.
+type staleStop struct {
+	*fabric
+	once       sync.Once
+	fromResult atomic.Bool // the withdrawn result has uploaded a file
+	amended    atomic.Bool
+}
+
+func (s *staleStop) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+	if r.Items[0].Message == stoppedInUpload {
+		s.amended.Store(true)
+	}
+	replies, err := s.fabric.Complete(ctx, r)
+	s.once.Do(func() {
+		var n *Node
+		s.do(func() { n = s.node })
+		for _, withdrawn := range n.out.withdraw([]entropy.StopDirective{{AssignmentID: r.Items[0].AssignmentID, Reason: entropy.ReasonSuperseded}}) {
+			go func() {
+				await.Elapse(200 * time.Millisecond) // a slow spool
+				n.amendWithdrawn(withdrawn)
+			}()
+		}
+	})
+	return replies, err
+}
+
+func (s *staleStop) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r io.Reader) (int64, error) {
+	if !s.amended.Load() {
+		s.fromResult.Store(true)
+	}
+	return s.fabric.StageArtifact(ctx, u, r)
+}
+
+// A stop that crosses a job's completion replaces its result. Only the replacement uploads the job's changes.
+func TestChangesAreUploadedOnceAfterAStaleStop(t *testing.T) {
+	f, dir := &staleStop{fabric: newFabric(t)}, t.TempDir()
+	f.must(os.WriteFile(dir+"/code", nil, 0o644))
+	f.startNode(Config{Service: f, Exec: true})
+	a := f.runIn(t, "a", dir, "echo weights >model; ", "exit 0")
+	got := f.awaitFiles(t, a)
+	if d := got.Deliveries[0]; f.job(a).State != entropy.Succeeded || d.Problem != "" || d.Changes.Files != 1 {
+		t.Errorf("%+v", got)
+	}
+	if f.fromResult.Load() {
+		t.Error("the withdrawn result uploaded the changes too")
 	}
 }
