@@ -55,8 +55,11 @@ func (c *ClientCertificate) Get(ask *tls.CertificateRequestInfo) (*tls.Certifica
 	if c.cert != nil && c.fresh(ask) {
 		return c.cert, nil
 	}
-	err := c.Renew(ask.Context())
+	text, err := c.replace(ask.Context())
 	if err == nil {
+		if err := writeFile(c.CertFile, text, 0o644); err != nil && c.Logger != nil {
+			c.Logger.Warn("cannot save this client's certificate for the next start", "error", err)
+		}
 		return c.cert, nil
 	}
 	if c.cert == nil || !c.now().Before(c.cert.Leaf.NotAfter) || ask.SupportsCertificate(c.cert) != nil {
@@ -128,10 +131,20 @@ func RenewAt(leaf *x509.Certificate) time.Time {
 	return leaf.NotAfter.Add(-life/3 - life/10*time.Duration(low)/256)
 }
 
-// Renew fetches a new certificate for the same key. [ClientCertificate.Get] calls it when renewal is due.
+// Renew fetches a new certificate for the same key, and saves it. [ClientCertificate.Get] renews the certificate when
+// that is due, and only logs a failure to save it.
 func (c *ClientCertificate) Renew(ctx context.Context) error {
+	text, err := c.replace(ctx)
+	if err != nil {
+		return err
+	}
+	return writeFile(c.CertFile, text, 0o644)
+}
+
+// replace fetches a new certificate, uses it from now on, and returns its PEM text.
+func (c *ClientCertificate) replace(ctx context.Context) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(c.KeyFile), 0o700); err != nil {
-		return fmt.Errorf("make a directory for the client's key: %w", err)
+		return "", fmt.Errorf("make a directory for the client's key: %w", err)
 	}
 	key, err := readKey(c.KeyFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -140,23 +153,20 @@ func (c *ClientCertificate) Renew(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, new(x509.CertificateRequest), key)
 	if err != nil {
-		return fmt.Errorf("make a certificate request: %w", err)
+		return "", fmt.Errorf("make a certificate request: %w", err)
 	}
 	text, err := c.Fetch(ctx, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})))
 	if err != nil {
-		return err
+		return "", err
 	}
 	cert, err := pair(text, key)
 	if err != nil {
-		return err
+		return "", err
 	}
 	c.cert, c.issued = cert, time.Now()
-	if err := writeFile(c.CertFile, text, 0o644); err != nil && c.Logger != nil {
-		c.Logger.Warn("cannot save this client's certificate for the next start", "error", err)
-	}
-	return nil
+	return text, nil
 }

@@ -2,7 +2,6 @@ package authcmd
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
-	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 const caIssueLong = `Create a private key and a client certificate for the holder of the token. Other
@@ -55,9 +53,6 @@ func caIssueCommand(a *cli.App) *cobra.Command {
 			}}
 		if err := files.Renew(ctx); err != nil {
 			return err
-		}
-		if err := atomicfile.Write(files.CertFile, []byte(issued.Certificate), 0o644); err != nil { // Renew ignores a failure to save it
-			return fmt.Errorf("write %s: %w", files.CertFile, err)
 		}
 		if err := os.WriteFile(filepath.Join(out, identity.CACertFile), []byte(issued.CA), 0o644); err != nil {
 			return err
