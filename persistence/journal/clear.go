@@ -93,12 +93,20 @@ func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cut
 // checkRemovable returns an error if one of the entities being removed has gained an event or a dependent since p was
 // read. An event that outlived its entity would no longer match its checksum.
 func (p *piece) checkRemovable(ctx context.Context, c *conn, gone []*cutEntity) error {
-	for _, l := range gone {
-		if seq, err := lastEvent(ctx, c, l.no); err != nil {
-			return err
-		} else if seq > p.end.last {
-			return receivedNewEvent()
-		}
+	numbers := make([]int64, len(gone))
+	for i, l := range gone {
+		numbers[i] = l.no
+	}
+	list, err := json.Marshal(numbers)
+	if err != nil {
+		return err
+	}
+	const sql = `SELECT 1 FROM json_each(?) x
+		WHERE (SELECT seq FROM event WHERE entity = x.value ORDER BY version DESC LIMIT 1) > ? LIMIT 1`
+	if row, err := c.one(ctx, sql, string(list), int64(p.end.last)); err != nil {
+		return err
+	} else if row != nil {
+		return receivedNewEvent()
 	}
 	return checkDependents(ctx, c, gone)
 }
