@@ -35,7 +35,7 @@ func (r *refusals) changed(before, j *entropy.Job) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch a := j.LastAttempt(); {
-	case a == nil, j.ActorHeld(), reasons.LockWait.In(a.Message), reasons.TransitWait.In(a.Message), reasons.DirectoryWait.In(a.Message):
+	case a == nil, j.ActorHeld(), reasons.OnlyWaits(a.Message):
 	case a.End == "", a.End == entropy.EndSucceeded:
 		delete(r.workers, a.WorkerID)
 	case a.End == entropy.EndReleased && a.Message != "" && len(a.Members) == 0 && !j.State.Terminal() && !j.Excludes(a.WorkerID):

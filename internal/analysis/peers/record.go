@@ -70,8 +70,7 @@ func failure(j *entropy.Job, t *entropy.Attempt) bool {
 	case t.End == entropy.EndSucceeded:
 		return raised(j)
 	case t.End == entropy.EndReleased:
-		return t.Message != "" && !reasons.LockWait.In(t.Message) && !reasons.TransitWait.In(t.Message) &&
-			!reasons.DirectoryWait.In(t.Message) && !reasons.NoHome.In(t.Message)
+		return t.Message != "" && !reasons.OnlyWaits(t.Message) && !reasons.NoHome.In(t.Message)
 	case t.End == entropy.EndFailed && t.Reason != entropy.ReasonWorkerError:
 		return t.Reason == entropy.ReasonExit || t.Reason == entropy.ReasonArtifact || t.Reason == entropy.ReasonPolicy
 	}

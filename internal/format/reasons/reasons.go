@@ -23,6 +23,11 @@ var (
 	NoHome           = anywhere(AccountRefused.String() + "its home directory is missing")
 )
 
+// OnlyWaits reports whether a worker gave an assignment back because the job must wait, which is not the worker's fault.
+func OnlyWaits(message string) bool {
+	return LockWait.In(message) || TransitWait.In(message) || DirectoryWait.In(message)
+}
+
 // Why a job or an attempt ended, or a worker is gone.
 var (
 	Requeued        = prefix("stopped because ")
