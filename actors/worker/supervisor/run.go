@@ -65,7 +65,8 @@ func newRun(e *Engine, item *StartItem, dir workspace.Dir, m *meter.Meter) *run 
 	r.starter = starter{e: e, item: it}
 	r.logs = logs{e: e, item: it, place: at, stop: stop}
 	r.diagnosis = diagnosis{item: it, place: at, stop: stop, hostKills: &e.hostKills}
-	r.call = warmCall{e: e, item: it, place: at, stop: stop, shortage: &r.shortage, logs: &r.logs, setup: &r.setup, clock: &r.clock, meter: m}
+	r.call = warmCall{e: e, item: it, place: at, stop: stop, shortage: &r.shortage, logs: &r.logs, setup: &r.setup,
+		starter: &r.starter, clock: &r.clock, meter: m}
 	return r
 }
 
@@ -229,9 +230,7 @@ func (r *run) execute(x *spool.Exit) error {
 		return errors.New(r.item.Broken)
 	}
 	if r.item.Call != nil {
-		err := r.call.execute(x, r.console)
-		r.starter.launcher = r.call.launcher
-		return err
+		return r.call.execute(x, r.console)
 	}
 	r.e.makeRoom(1, &r.clock, r.halted)
 	if err := r.place.make(x, &r.shortage); err != nil {
