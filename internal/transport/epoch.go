@@ -7,7 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy/api/core"
 )
 
-// The root package exports and documents these headers.
+// The root package exports and documents these headers. It repeats the values, so that go doc shows them.
 const (
 	headerEpoch    = "Entropy-Epoch"
 	headerPosition = "Entropy-Position"
