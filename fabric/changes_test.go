@@ -184,9 +184,10 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 		}
 		m.wantMissing(false)
 	}
+	m.must(fabric.ExpireChangesAt(ctx, m.control, later))
 	prune(0)
 	before, err := fabric.DiskOf(m.control).DiskUsage(ctx, "")
-	m.must(errors.Join(err, fabric.MeasureReleasableAt(ctx, m.control, later)))
+	m.must(err)
 	if status, err := service.Status(ctx); err != nil || status.Releasable != int64(len(code("old"))) {
 		t.Errorf("the status offers %d bytes: %v", status.Releasable, err)
 	}

@@ -99,9 +99,9 @@ const ReserveFile = retention.ReserveFile
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
-// ExpireChangesAt expires the changes of projects, as if it were the given time.
+// ExpireChangesAt expires the changes of projects and measures the old projects, as if it were the given time.
 func ExpireChangesAt(ctx context.Context, c *Control, now time.Time) error {
-	return c.retention.ExpireChanges(ctx, now)
+	return c.retention.SweepProjects(ctx, now)
 }
 
 // EmptyTrashAt removes from the disk the files that users have deleted, as if it were the given time.
@@ -117,11 +117,6 @@ func ResumerOf(c *Control) entropy.BlobResumer { return c.system }
 
 // JobToken returns the token of an actor's attempt.
 func JobToken(c *Control, held entropy.Held) (string, error) { return c.tokens.JobToken(held) }
-
-// MeasureReleasableAt measures what a rule for projects would free at the given time.
-func MeasureReleasableAt(ctx context.Context, c *Control, now time.Time) error {
-	return c.retention.MeasureReleasable(ctx, now)
-}
 
 // ActorHistory measures the history of named actors, with the given threshold.
 func ActorHistory(ctx context.Context, c *Control, large int64) (map[string]int64, error) {

@@ -52,7 +52,7 @@ type Keeper struct {
 	reserve  reserve
 	pruneNow chan struct{} // signaled to request a prune
 
-	releasable   atomic.Int64                           // see MeasureReleasable
+	releasable   atomic.Int64                           // see SweepProjects
 	actorHistory atomic.Pointer[map[string]kindHistory] // see MeasureActorHistory
 
 	mu      sync.Mutex

@@ -14,35 +14,38 @@ import (
 
 // A --here job ships the results of the jobs before it, so its project holds them after they have expired as changes.
 
-// release is the content that only released projects hold.
+// release is the content that only released projects hold. Add every job to it, and then call [Keeper.weigh].
 type release struct {
-	jobs  []int64
-	blobs map[string]bool
-	bytes int64
+	policy expiry
+	jobs   []int64
+	trees  treeSet
+	blobs  map[string]bool
+	bytes  int64
 }
 
-// findRelease works out what the projects that have expired under a policy would free. It skips the jobs in gone,
-// whose files a prune removes anyway.
-func (k *Keeper) findRelease(ctx context.Context, keep *entropy.Retention, now time.Time, gone map[int64]bool) (r release, _ error) {
-	if !slices.ContainsFunc(keep.Rules, func(rule entropy.RetentionRule) bool { return rule.Projects > 0 }) {
-		return r, nil
+func newRelease(keep *entropy.Retention, now time.Time) *release {
+	return &release{policy: expiry{*keep, now}, trees: treeSet{}}
+}
+
+// add includes a job's project if it has expired.
+func (r *release) add(no int64, j *entropy.Job) {
+	if j.FilesDeletedAt == nil && (expiries{r.policy}).release(j) {
+		r.jobs = append(r.jobs, no)
+		r.trees.addProjects(j)
 	}
-	applied, trees := expiries{{*keep, now}}, treeSet{}
-	err := k.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
-		if j.FilesDeletedAt == nil && !gone[no] && applied.release(j) {
-			r.jobs = append(r.jobs, no)
-			trees.addProjects(j)
-		}
-	})
-	if err != nil || len(r.jobs) == 0 {
-		return r, err
+}
+
+// weigh works out which content a release would free, and its size.
+func (k *Keeper) weigh(ctx context.Context, r *release) error {
+	if len(r.jobs) == 0 {
+		return nil
 	}
 	r.blobs = map[string]bool{}
-	if err := trees.eachBlob(k.store, func(sum string) { r.blobs[sum] = true }); err != nil {
-		return r, err
+	if err := r.trees.eachBlob(k.store, func(sum string) { r.blobs[sum] = true }); err != nil {
+		return err
 	}
-	if err := keepUsed(ctx, k.journal.Reader, k.store, keep, applied, now, r.blobs); err != nil {
-		return r, err
+	if err := keepUsed(ctx, k.journal.Reader, k.store, &r.policy.Retention, expiries{r.policy}, r.policy.At, r.blobs); err != nil {
+		return err
 	}
 	for sum := range r.blobs {
 		size, stored := k.store.Size(sum)
@@ -50,13 +53,24 @@ func (k *Keeper) findRelease(ctx context.Context, keep *entropy.Retention, now t
 			delete(r.blobs, sum)
 		}
 	}
-	return r, nil
+	return nil
 }
 
 // releaseProjects moves the content of expired projects to the trash, and counts it. In a dry run it only counts.
 func (k *Keeper) releaseProjects(ctx context.Context, keep *entropy.Retention, cut journal.Cut, report *entropy.PruneReport) error {
-	r, err := k.findRelease(ctx, keep, report.At, cut.Gone)
+	if !slices.ContainsFunc(keep.Rules, func(rule entropy.RetentionRule) bool { return rule.Projects > 0 }) {
+		return nil
+	}
+	r := newRelease(keep, report.At)
+	err := k.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
+		if !cut.Gone[no] { // the prune removes its files anyway
+			r.add(no, j)
+		}
+	})
 	if err != nil || len(r.jobs) == 0 {
+		return err
+	}
+	if err := k.weigh(ctx, r); err != nil {
 		return err
 	}
 	report.Files, report.FileBytes, report.Bytes = report.Files+len(r.blobs), report.FileBytes+r.bytes, report.Bytes+r.bytes
@@ -74,28 +88,37 @@ func (k *Keeper) releaseProjects(ctx context.Context, keep *entropy.Retention, c
 	return guarded(cut, func() error { return k.store.Trash(slices.Collect(maps.Keys(r.blobs))) })
 }
 
-// MeasureReleasable works out what the rule that [floor.ReleaseAdvice] suggests would free at the given time.
-func (k *Keeper) MeasureReleasable(ctx context.Context, now time.Time) error {
+// SweepProjects moves the expired changes of projects to the trash, and works out what the rule that
+// [floor.ReleaseAdvice] suggests would free. The two share one pass over the jobs, which is slow in a long history.
+func (k *Keeper) SweepProjects(ctx context.Context, now time.Time) error {
 	policy, err := k.system.Policy(ctx)
 	if err != nil {
 		return err
 	}
+	advised := newRelease(advise(policy.Retention), now)
+	if err := k.expireChanges(ctx, &policy.Retention, now, advised.add); err != nil {
+		return err
+	}
+	if err := k.weigh(ctx, advised); err != nil {
+		return err
+	}
+	k.releasable.Store(advised.bytes)
+	return nil
+}
+
+// advise returns a policy with the rule that [floor.ReleaseAdvice] suggests, or an empty one if keep needs no such rule.
+func advise(keep entropy.Retention) *entropy.Retention {
 	var rule entropy.RetentionRule
-	keep := policy.Retention
 	if i := slices.IndexFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Specificity() == 0 }); i >= 0 {
 		rule = keep.Rules[i]
 	}
-	var r release
-	if rule.Projects == 0 && (rule.Jobs == 0 || rule.Jobs.D() > floor.ReleaseAfter) {
-		rule.Projects = entropy.Duration(floor.ReleaseAfter)
-		keep.Set(rule)
-		r, err = k.findRelease(ctx, &keep, now, nil)
+	if rule.Projects != 0 || rule.Jobs != 0 && rule.Jobs.D() <= floor.ReleaseAfter {
+		return &entropy.Retention{}
 	}
-	if err == nil {
-		k.releasable.Store(r.bytes)
-	}
-	return err
+	rule.Projects = entropy.Duration(floor.ReleaseAfter)
+	keep.Set(rule)
+	return &keep
 }
 
-// Releasable returns the number of bytes that [Keeper.MeasureReleasable] found last.
+// Releasable returns the number of bytes that [Keeper.SweepProjects] found last.
 func (k *Keeper) Releasable() int64 { return k.releasable.Load() }

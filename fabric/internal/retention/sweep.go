@@ -31,11 +31,8 @@ func (k *Keeper) sweep(ctx context.Context) {
 	if _, err := k.store.PackLogs(ctx, time.Now().Add(-packAfter)); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot pack small output files", "error", err)
 	}
-	if err := k.ExpireChanges(ctx, time.Now()); err != nil && ctx.Err() == nil {
-		k.log.Warn("cannot remove the expired changes of projects", "error", err)
-	}
-	if err := k.MeasureReleasable(ctx, time.Now()); err != nil && ctx.Err() == nil {
-		k.log.Warn("cannot measure the projects of old jobs", "error", err)
+	if err := k.SweepProjects(ctx, time.Now()); err != nil && ctx.Err() == nil {
+		k.log.Warn("cannot remove the expired changes of projects, or measure the projects of old jobs", "error", err)
 	}
 	if err := k.MeasureActorHistory(ctx, LargeHistory); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot measure the history of actors", "error", err)

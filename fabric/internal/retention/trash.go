@@ -61,12 +61,9 @@ func (k *Keeper) emptyTrash(ctx context.Context, now time.Time, kept time.Durati
 	})
 }
 
-// ExpireChanges moves the changes of projects that have expired by now to the trash. Those of pinned jobs do not expire.
-func (k *Keeper) ExpireChanges(ctx context.Context, now time.Time) error {
-	policy, err := k.system.Policy(ctx)
-	if err != nil {
-		return err
-	}
+// expireChanges moves the changes of projects that have expired by now to the trash. Those of pinned jobs do not expire.
+// It reads every job, and passes each to visit.
+func (k *Keeper) expireChanges(ctx context.Context, keep *entropy.Retention, now time.Time, visit func(no int64, j *entropy.Job)) error {
 	var hashes []string
 	trees := treeSet{}
 	expire := func(d *entropy.FileDelivery) {
@@ -77,8 +74,9 @@ func (k *Keeper) ExpireChanges(ctx context.Context, now time.Time) error {
 	}
 	long := map[entropy.JobID]uint64{} // the versions of jobs whose records have dropped attempts
 	var expired []int64
-	err = k.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
-		if j.Spec.Project != nil && policy.Retention.Pins(j) {
+	err := k.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
+		visit(no, j)
+		if j.Spec.Project != nil && keep.Pins(j) {
 			return
 		}
 		known := len(hashes)
