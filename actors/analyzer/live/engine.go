@@ -69,7 +69,7 @@ type engine struct {
 func newEngine(c Config) *engine {
 	e := &engine{analyzer: analyzer.New(c.Analyzer), predict: c.Predict, skew: c.Analyzer.Skew,
 		warn: c.Logger.Warn, sources: make(map[string]*source), phi: newPhi(), tags: newTagIndex(c), zone: cmp.Or(c.Analyzer.Zone, time.UTC)}
-	e.stops, e.openRows = stops{}, newOpenRows()
+	e.stops, e.openRows = newStops(), newOpenRows()
 	e.episodes.found = make(map[episodeKey]analyzer.Deviation)
 	if e.skew <= 0 {
 		e.skew = 5 * time.Minute

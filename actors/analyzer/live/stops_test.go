@@ -2,6 +2,7 @@ package live
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -108,6 +109,16 @@ func TestUpgradeEndsTheAlarmOfAPausedSchedule(t *testing.T) {
 	s.restart()
 	if open, all := s.idle(time.Minute); open != 0 || all != 1 {
 		t.Errorf("%d open of %d", open, all)
+	}
+}
+
+func TestReplayOfALongQueueRemembersOnlyTheNewestStops(t *testing.T) {
+	s := newStops()
+	for i := range maxStops + 1 {
+		s.note(&analyzer.Observation{Entity: "job:j", Case: strconv.Itoa(i), Hold: true})
+	}
+	if s.has("job:j", "0") || !s.has("job:j", "1") || !s.has("job:j", strconv.Itoa(maxStops)) {
+		t.Errorf("it remembers %d stops, want the newest %d", s.newest.Len(), maxStops)
 	}
 }
 
