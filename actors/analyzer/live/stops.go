@@ -5,34 +5,36 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 )
 
-// maxStops limits the stops that a replay remembers, because every job in a long queue is one.
-const maxStops = 100_000
+// maxStoppedCases limits the cases that a replay remembers, because every job in a long queue is one.
+const maxStoppedCases = 100_000
 
 // stops holds, during a replay, the waits that were stopped on purpose and have had no event since.
-type stops struct{ newest *lru.Map[stop, bool] }
-
-func newStops() stops { return stops{lru.New[stop, bool](maxStops, nil)} }
-
-// stop identifies a case, or else an entity whose step recurs.
-type stop struct{ entity, id string }
-
-func stopOf(entity, id string) stop {
-	if id != "" {
-		return stop{id: id}
-	}
-	return stop{entity: entity}
+type stops struct {
+	cases    *lru.Map[string, bool]
+	entities map[string]bool // those whose step recurs, such as schedules
 }
+
+func newStops() stops { return stops{lru.New[string, bool](maxStoppedCases, nil), map[string]bool{}} }
 
 func (s stops) note(o *analyzer.Observation) {
-	if o.Hold {
-		s.newest.Put(stopOf(o.Entity, o.Case), true)
-	} else {
-		s.newest.Remove(stopOf(o.Entity, o.Case))
+	switch {
+	case o.Case != "" && o.Hold:
+		s.cases.Put(o.Case, true)
+	case o.Case != "":
+		s.cases.Remove(o.Case)
+	case o.Hold:
+		s.entities[o.Entity] = true
+	default:
+		delete(s.entities, o.Entity)
 	}
 }
 
+// has reports whether a case was stopped, or the entity if id is empty.
 func (s stops) has(entity, id string) bool {
-	stopped, _ := s.newest.Peek(stopOf(entity, id))
+	if id == "" {
+		return s.entities[entity]
+	}
+	stopped, _ := s.cases.Peek(id)
 	return stopped
 }
 

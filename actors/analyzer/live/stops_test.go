@@ -112,13 +112,17 @@ func TestUpgradeEndsTheAlarmOfAPausedSchedule(t *testing.T) {
 	}
 }
 
-func TestReplayOfALongQueueRemembersOnlyTheNewestStops(t *testing.T) {
+func TestReplayOfALongQueueRemembersOnlyTheNewestCases(t *testing.T) {
 	s := newStops()
-	for i := range maxStops + 1 {
+	s.note(&analyzer.Observation{Entity: "schedule:s", Hold: true})
+	for i := range maxStoppedCases + 1 {
 		s.note(&analyzer.Observation{Entity: "job:j", Case: strconv.Itoa(i), Hold: true})
 	}
-	if s.has("job:j", "0") || !s.has("job:j", "1") || !s.has("job:j", strconv.Itoa(maxStops)) {
-		t.Errorf("it remembers %d stops, want the newest %d", s.newest.Len(), maxStops)
+	if s.has("job:j", "0") || !s.has("job:j", "1") || !s.has("job:j", strconv.Itoa(maxStoppedCases)) {
+		t.Errorf("it remembers %d cases, want the newest %d", s.cases.Len(), maxStoppedCases)
+	}
+	if !s.has("schedule:s", "") {
+		t.Error("it forgot the paused schedule")
 	}
 }
 
