@@ -77,7 +77,7 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 		}
 	}
 	expire := func(after time.Duration) {
-		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(after)))
+		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(after)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(after)))
 	}
 	m.deliverChanges("kept", entropy.OutcomeSucceeded, "")
@@ -107,7 +107,7 @@ func TestChangesAreKeptUntilTheyExpire(t *testing.T) {
 		m.must(err)
 	}
 	exec("CREATE TRIGGER refuse BEFORE INSERT ON storage_change BEGIN SELECT raise(FAIL, 'refused'); END")
-	if fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(31*oneDay)) == nil {
+	if fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(31*oneDay)) == nil {
 		t.Error("the failure was not reported")
 	}
 	m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(31*oneDay)))
@@ -123,7 +123,7 @@ func TestChangesOfAPinnedJobDoNotExpire(t *testing.T) {
 	m.deliverChanges("best", entropy.OutcomeSucceeded, "")
 	for _, pinned := range [][]entropy.JobID{{"best"}, nil} {
 		m.changeRetention(func(r *entropy.Retention) { r.Pinned = pinned })
-		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(31*oneDay)))
+		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(31*oneDay)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(31*oneDay)))
 		paths, _, err := project.Fetch(ctx, m.control.Service(), "best", t.TempDir())
 		if slices.Equal(paths, []string{"result"}) != (pinned != nil) {
@@ -142,7 +142,7 @@ func TestChangesOfDroppedAttemptsExpire(t *testing.T) {
 		m.must(err)
 	}
 	for _, age := range []time.Duration{29 * oneDay, 31 * oneDay} {
-		m.must(fabric.ExpireChangesAt(ctx, m.control, time.Now().Add(age)))
+		m.must(fabric.SweepProjectsAt(ctx, m.control, time.Now().Add(age)))
 		m.must(fabric.EmptyTrashAt(ctx, m.control, time.Now().Add(age)))
 		if stored := fabric.StoreOf(m.control).Has(sumOf("result of long")); stored != (age < 30*oneDay) {
 			t.Errorf("after %v: stored is %t", age, stored)
@@ -184,7 +184,7 @@ func TestARuleReleasesTheProjectsOfOldHereJobs(t *testing.T) {
 		}
 		m.wantMissing(false)
 	}
-	m.must(fabric.ExpireChangesAt(ctx, m.control, later))
+	m.must(fabric.SweepProjectsAt(ctx, m.control, later))
 	prune(0)
 	before, err := fabric.DiskOf(m.control).DiskUsage(ctx, "")
 	m.must(err)

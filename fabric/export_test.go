@@ -99,8 +99,8 @@ const ReserveFile = retention.ReserveFile
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
-// ExpireChangesAt expires the changes of projects and measures the old projects, as if it were the given time.
-func ExpireChangesAt(ctx context.Context, c *Control, now time.Time) error {
+// SweepProjectsAt expires the changes of projects and measures the old projects, as if it were the given time.
+func SweepProjectsAt(ctx context.Context, c *Control, now time.Time) error {
 	return c.retention.SweepProjects(ctx, now)
 }
 

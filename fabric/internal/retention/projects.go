@@ -2,6 +2,7 @@ package retention
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -14,7 +15,7 @@ import (
 
 // A --here job ships the results of the jobs before it, so its project holds them after they have expired as changes.
 
-// release is the content that only released projects hold. Add every job to it, and then call [Keeper.weigh].
+// release is the content that only released projects hold. Add every job to it, and then call [Keeper.measureRelease].
 type release struct {
 	policy expiry
 	jobs   []int64
@@ -35,8 +36,8 @@ func (r *release) add(no int64, j *entropy.Job) {
 	}
 }
 
-// weigh works out which content a release would free, and its size.
-func (k *Keeper) weigh(ctx context.Context, r *release) error {
+// measureRelease works out which content a release would free, and its size.
+func (k *Keeper) measureRelease(ctx context.Context, r *release) error {
 	if len(r.jobs) == 0 {
 		return nil
 	}
@@ -70,7 +71,7 @@ func (k *Keeper) releaseProjects(ctx context.Context, keep *entropy.Retention, c
 	if err != nil || len(r.jobs) == 0 {
 		return err
 	}
-	if err := k.weigh(ctx, r); err != nil {
+	if err := k.measureRelease(ctx, r); err != nil {
 		return err
 	}
 	report.Files, report.FileBytes, report.Bytes = report.Files+len(r.blobs), report.FileBytes+r.bytes, report.Bytes+r.bytes
@@ -89,25 +90,27 @@ func (k *Keeper) releaseProjects(ctx context.Context, keep *entropy.Retention, c
 }
 
 // SweepProjects moves the expired changes of projects to the trash, and works out what the rule that
-// [floor.ReleaseAdvice] suggests would free. The two share one pass over the jobs, which is slow in a long history.
+// [floor.ReleaseAdvice] suggests would free. The two share a pass over the jobs, which is slow in a long history.
+// Only if a project is old enough for that rule does a second pass find the content that is still in use.
 func (k *Keeper) SweepProjects(ctx context.Context, now time.Time) error {
 	policy, err := k.system.Policy(ctx)
 	if err != nil {
 		return err
 	}
-	advised := newRelease(advise(policy.Retention), now)
+	advised := newRelease(advisedPolicy(policy.Retention), now)
 	if err := k.expireChanges(ctx, &policy.Retention, now, advised.add); err != nil {
-		return err
+		return fmt.Errorf("remove expired changes: %w", err)
 	}
-	if err := k.weigh(ctx, advised); err != nil {
-		return err
+	if err := k.measureRelease(ctx, advised); err != nil {
+		return fmt.Errorf("measure the projects of old jobs: %w", err)
 	}
 	k.releasable.Store(advised.bytes)
 	return nil
 }
 
-// advise returns a policy with the rule that [floor.ReleaseAdvice] suggests, or an empty one if keep needs no such rule.
-func advise(keep entropy.Retention) *entropy.Retention {
+// advisedPolicy returns a policy with the rule that [floor.ReleaseAdvice] suggests. If keep needs no such rule, it
+// returns an empty policy, which releases nothing.
+func advisedPolicy(keep entropy.Retention) *entropy.Retention {
 	var rule entropy.RetentionRule
 	if i := slices.IndexFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Specificity() == 0 }); i >= 0 {
 		rule = keep.Rules[i]

@@ -32,7 +32,7 @@ func (k *Keeper) sweep(ctx context.Context) {
 		k.log.Warn("cannot pack small output files", "error", err)
 	}
 	if err := k.SweepProjects(ctx, time.Now()); err != nil && ctx.Err() == nil {
-		k.log.Warn("cannot remove the expired changes of projects, or measure the projects of old jobs", "error", err)
+		k.log.Warn("cannot sweep the projects of jobs", "error", err)
 	}
 	if err := k.MeasureActorHistory(ctx, LargeHistory); err != nil && ctx.Err() == nil {
 		k.log.Warn("cannot measure the history of actors", "error", err)
