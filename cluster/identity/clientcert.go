@@ -55,7 +55,7 @@ func (c *ClientCertificate) Get(ask *tls.CertificateRequestInfo) (*tls.Certifica
 	if c.cert != nil && c.fresh(ask) {
 		return c.cert, nil
 	}
-	text, err := c.replace(ask.Context())
+	text, err := c.fetchCertificate(ask.Context())
 	if err == nil {
 		if err := writeFile(c.CertFile, text, 0o644); err != nil && c.Logger != nil {
 			c.Logger.Warn("cannot save this client's certificate for the next start", "error", err)
@@ -134,15 +134,17 @@ func RenewAt(leaf *x509.Certificate) time.Time {
 // Renew fetches a new certificate for the same key, and saves it. [ClientCertificate.Get] renews the certificate when
 // that is due, and only logs a failure to save it.
 func (c *ClientCertificate) Renew(ctx context.Context) error {
-	text, err := c.replace(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	text, err := c.fetchCertificate(ctx)
 	if err != nil {
 		return err
 	}
 	return writeFile(c.CertFile, text, 0o644)
 }
 
-// replace fetches a new certificate, uses it from now on, and returns its PEM text.
-func (c *ClientCertificate) replace(ctx context.Context) (string, error) {
+// fetchCertificate fetches a new certificate, uses it from now on, and returns its PEM text. The caller holds c.mu.
+func (c *ClientCertificate) fetchCertificate(ctx context.Context) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(c.KeyFile), 0o700); err != nil {
 		return "", fmt.Errorf("make a directory for the client's key: %w", err)
 	}
