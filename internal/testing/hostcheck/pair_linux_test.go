@@ -82,8 +82,8 @@ func linksCut(t *testing.T) {
 	for i, fault := range []func(primary, standby string) (survivor string){
 		func(primary, standby string) string { p.cut(primary, standby); p.cut(standby, primary); return "" },
 		func(primary, standby string) string { p.cut(primary, standby); return "" },
-		func(primary, standby string) string { p.cut(primary, standby, "w"); return standby },
-		func(primary, standby string) string { p.signal(primary, syscall.SIGSTOP); return standby },
+		func(string, string) string { _, standby := p.isolatePrimary(); return standby },
+		func(string, string) string { _, standby := p.freezePrimary(); return standby },
 	} {
 		id := fmt.Sprint("before", i)
 		p.note(id)
@@ -98,7 +98,7 @@ func linksCut(t *testing.T) {
 		if p.role(loser) == "alone" || survivor != "" && alone != survivor {
 			t.Fatalf("fault %d: a is %s, b is %s", i, p.role("a"), p.role("b"))
 		}
-		p.signal(primary, syscall.SIGCONT)
+		p.signal(loser, syscall.SIGCONT)
 		if out, err := p.hosts[loser].Command("timeout 8 entropy jobs --server https://127.0.0.1:7600").CombinedOutput(); err == nil {
 			t.Fatalf("fault %d: the loser answers: %s", i, out)
 		}

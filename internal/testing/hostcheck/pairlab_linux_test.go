@@ -150,9 +150,28 @@ func (p *pairLab) paired() (primary, standby string) {
 	return primary, standby
 }
 
-// killPrimary kills the primary at a moment when its standby may take over. An earlier call of pairLab.paired does not
-// guarantee this, because on a busy machine the control planes can become unpaired at any time.
+// killPrimary kills the primary at a moment when its standby may take over.
 func (p *pairLab) killPrimary() (primary, standby string) {
+	p.Helper()
+	primary, standby = p.freezePrimary()
+	p.kill(primary)
+	return primary, standby
+}
+
+// isolatePrimary cuts the primary off from both other hosts at a moment when its standby may take over. The primary is
+// frozen meanwhile, or it could lose the standby first and win the witness's grant between two cuts.
+func (p *pairLab) isolatePrimary() (primary, standby string) {
+	p.Helper()
+	primary, standby = p.freezePrimary()
+	p.cut(primary, standby, "w")
+	p.cut("w", primary)
+	p.signal(primary, syscall.SIGCONT)
+	return primary, standby
+}
+
+// freezePrimary stops the primary with SIGSTOP at a moment when its standby may take over. An earlier call of
+// pairLab.paired does not guarantee this, because on a busy machine the control planes can become unpaired at any time.
+func (p *pairLab) freezePrimary() (primary, standby string) {
 	p.Helper()
 	for {
 		for primary, standby := range partner {
@@ -161,7 +180,6 @@ func (p *pairLab) killPrimary() (primary, standby string) {
 			}
 			p.signal(primary, syscall.SIGSTOP)
 			if n := p.pairing(primary); p.role(standby) == "standby" && p.pairing(standby) == n && p.granted() < n {
-				p.kill(primary)
 				return primary, standby
 			}
 			p.signal(primary, syscall.SIGCONT)

@@ -118,7 +118,7 @@ func (p *pairLab) strike(n int, random *rand.Rand) {
 		p.awaitRole(other, "alone")
 		p.signal(victim, syscall.SIGCONT)
 	case "isolate":
-		p.cut(victim, other, "w")
+		p.cut(victim, "w", other) // the witness first, or the victim could win its grant between the two cuts
 		serves()
 		p.heal()
 	case "power cut":
