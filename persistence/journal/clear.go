@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql/driver"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -97,13 +96,9 @@ func (p *piece) checkRemovable(ctx context.Context, c *conn, gone []*cutEntity) 
 	for i, l := range gone {
 		numbers[i] = l.no
 	}
-	list, err := json.Marshal(numbers)
-	if err != nil {
-		return err
-	}
 	const sql = `SELECT 1 FROM json_each(?) x
 		WHERE (SELECT seq FROM event WHERE entity = x.value ORDER BY version DESC LIMIT 1) > ? LIMIT 1`
-	if row, err := c.one(ctx, sql, string(list), int64(p.end.last)); err != nil {
+	if row, err := c.one(ctx, sql, asJSON(numbers), int64(p.end.last)); err != nil {
 		return err
 	} else if row != nil {
 		return receivedNewEvent()
@@ -129,13 +124,12 @@ func checkDependents(ctx context.Context, c *conn, gone []*cutEntity) error {
 			ids, goes[l.no] = append(ids, id), true
 		}
 	}
-	targets, err := json.Marshal(ids)
-	if err != nil || len(ids) == 0 {
-		return err
+	if len(ids) == 0 {
+		return nil
 	}
 	const sql = `SELECT l.ordinal FROM json_each(?) x CROSS JOIN job_link l ON l.kind = 'after' AND l.target = x.value
 		CROSS JOIN job j ON j.ordinal = l.ordinal WHERE j.state <> 'succeeded'`
-	return c.each(ctx, sql, []driver.Value{string(targets)}, func(row []driver.Value) error {
+	return c.each(ctx, sql, []driver.Value{asJSON(ids)}, func(row []driver.Value) error {
 		if !goes[num(row[0])] {
 			return ErrNewDependent
 		}
