@@ -149,6 +149,37 @@ func TestRegistrationEndsTheOldClaim(t *testing.T) {
 	})
 }
 
+// proves W-2, L-5: a job that a registration requeues goes to the new agent at once, not to the previous agent's open claim.
+func TestRegistrationRequeuesAfterEndingTheOldClaim(t *testing.T) {
+	inLab(t, func(l *lab) {
+		w := l.worker("w1")
+		const jobs = 3 // the first is queued again while the registration still ends the others
+		for range jobs {
+			l.submit(entropy.JobSpec{})
+		}
+		if as := w.claim(jobs); len(as) != jobs {
+			t.Fatalf("the old agent got %d jobs", len(as))
+		}
+		old := w.claiming(30 * time.Second)
+		hold := make(chan struct{})
+		l.journal.mu.Lock()
+		l.journal.hold = hold
+		l.journal.mu.Unlock()
+		go func() { // the scheduler sees the worker's record and the first requeued job before the next write ends
+			for range 2 {
+				hold <- struct{}{}
+				synctest.Wait()
+			}
+			close(hold)
+		}()
+		w.register()
+		l.answered(old)
+		if as := w.claim(jobs); len(as) != jobs {
+			t.Errorf("the new agent got %d of %d jobs", len(as), jobs)
+		}
+	})
+}
+
 // proves W-8: a worker that leaves gets no more jobs, and the job goes to another worker immediately.
 func TestLeaveEndsTheClaim(t *testing.T) {
 	inLab(t, func(l *lab) {

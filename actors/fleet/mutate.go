@@ -161,6 +161,8 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 	state := next
 	if state == nil {
 		state = w // a duplicate registration
+	} else {
+		s.cfg.Claims.Withdraw(s.id) // or the previous agent's claim gets the jobs that reconcile requeues
 	}
 	held, err := s.reconcile(state, r.Inventory, rebooted, at)
 	if err != nil {
