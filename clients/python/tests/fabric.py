@@ -47,7 +47,8 @@ class Fabric:
         self.data = self.home / "state" / "entropy"
         self.nats = "127.0.0.1:%d" % free_port()
         self._command = [os.path.abspath(PROGRAM), "up", "--data", str(self.data), "--listen", "127.0.0.1:%d" % free_port(), "--nats-listen", self.nats,
-                         "--name", "lab-1", "--slots", str(slots), "--no-discovery", "--no-gossip", "--no-analyzer", "--run-as", "worker", *flags]
+                         "--name", "lab-1", "--slots", str(slots), "--no-discovery", "--no-gossip", "--no-analyzer", "--run-as", "worker",
+                         "--container-runtime", "none", *flags]  # a runtime that answers late would release an attempt
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.home), "XDG_STATE_HOME": str(self.home / "state"), "XDG_CONFIG_HOME": str(self.home / "config"),
                             "LANG": "C.UTF-8", "TMPDIR": tempfile.gettempdir()}
         self.start()

@@ -183,6 +183,7 @@ class TestOutages(Case):
         job = client.submit(["sh", "-c", UNTIL, str(go)])
         self.assertEqual(next(iter(client.submit(["echo", "warm"]).logs(follow=True))), "warm\n")
         other = Client(lab.url, token_file=lab.data / "admin.token")
+        other.job(job.id)  # a client waits only 5 s for a control plane that has never answered it
         calls = [Call(job.result), Call(lambda: list(as_completed([other.job(job.id)]))), Call(lambda: list(other.job(job.id).logs(follow=True)))]
         lab.kill()
         lab.start()
