@@ -115,7 +115,7 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.C
 	q := p.s.scheduler.Ask(ctx, &scheduler.Claim{Worker: w.ID,
 		Incarnation: r.Incarnation, Seq: r.ClaimSeq, Want: r.Want, Ahead: r.Ahead, Grants: r.Grants, Wait: r.Wait.D(), Idle: !w.Schedulable()})
 	// If the worker has changed since the session read w, the session's Withdraw may have overtaken this claim. The session
-	// updates the registry first, so the Withdraw for any change that is not visible here arrives after the claim.
+	// updates the registry first, so a Withdraw for any change that is not visible here arrives after the claim.
 	if now, _ := p.s.registry.Info(w.ID); now.Schedulable() != w.Schedulable() || now.Capacity() != w.Capacity() || now.Incarnation != w.Incarnation {
 		p.Withdraw(w.ID)
 	}

@@ -162,7 +162,9 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 	if state == nil {
 		state = w // a duplicate registration
 	} else {
-		s.cfg.Claims.Withdraw(s.id) // or the previous agent's claim gets the jobs that reconcile requeues
+		// End the previous agent's claim first, so that it cannot take the jobs that reconcile requeues. A claim that is still
+		// on its way to the scheduler is ended by onAppended.
+		s.cfg.Claims.Withdraw(s.id)
 	}
 	held, err := s.reconcile(state, r.Inventory, rebooted, at)
 	if err != nil {
