@@ -190,7 +190,7 @@ func TestReadsStoredPair(t *testing.T) {
 func TestRestoresStoredBackup(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	for _, release := range []string{"fcf6d0ad", "22915cdb", "21996191"} {
+	for _, release := range []string{"fcf6d0ad", "22915cdb", "21996191", "0d14bba8"} {
 		dir := t.TempDir()
 		restoreInto(t, backup.Location{Place: unpackStored(t, release, "data.tar.gz") + "/backup"}, dir)
 		if j, err := openQuiet(t, dir).Service().Job(t.Context(), "done-1"); err != nil || j.State != entropy.Succeeded || j.Number != 1 {

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// proves P-4 (upgrades): users continue the work that releases 0.4.0 and 0.5.0 stored, with their tokens, files, secrets, messages,
+// proves P-4 (upgrades): users continue the work that releases since 0.4.0 stored, with their tokens, files, secrets, messages,
 // saved states and shipped directories.
 func TestContinuesStoredWork(t *testing.T) {
 	testenv.Integration(t)
@@ -23,18 +23,30 @@ func TestContinuesStoredWork(t *testing.T) {
 	t.Run("22915cdb", func(t *testing.T) { continueStoredWork(t, "22915cdb") })
 	t.Run("21996191", func(t *testing.T) {
 		testenv.Program(t, "/usr/bin/python3")
-		runSteps(t, continueStoredWork(t, "21996191"), []storedStep{
-			// The actor's timer takes a fee of 1 if it is due, from December 2027.
-			{"a named actor's state of 500", "entropy send --ask --timeout 5m account/ann 20 | sed s/519/520/", "520"},
-			{"a kind, which starts new actors", "entropy send --ask --timeout 5m account/ben 7", "7"},
-			{"a project's changes", "entropy fetch changes-1 -O changes >&2; cat changes/results/model.txt", "43"},
-			{"an array's parameters", "entropy release grid >&2; entropy wait grid >&2; entropy logs grid.1", "rate 2"},
-			{"the imports", "entropy ledger imports ls | awk 'NR > 1 { print $1, $2, $3, $4 }'", "2 orders.csv erp 2\n1 events.jsonl shop 1200"},
-			{"an import's key and mapping", `printf 'order,supplier,ordered,delivered,note\n1,north,2026-12-01,2026-12-04,paid\n3,north,2026-12-03,2026-12-08,\n' >new.csv
-				entropy import --source erp new.csv`, "1 accepted, 1 already imported, 0 discarded by a rule, 0 invalid"},
-			{"an import's rows", `entropy ledger imports rm 2 >&2; entropy ledger events --type erp. -o jsonl | grep -o '"order":.' | cut -d: -f2`, "1\n3"},
-		})
+		runSteps(t, continueStoredWork(t, "21996191"), storedSince050)
 	})
+	t.Run("0d14bba8", func(t *testing.T) {
+		testenv.Program(t, "/usr/bin/python3")
+		runSteps(t, continueStoredWork(t, "0d14bba8"), slices.Concat(storedSince050, storedSince060))
+	})
+}
+
+var storedSince050 = []storedStep{
+	// The actor's timer takes a fee of 1 if it is due, from December 2027.
+	{"a named actor's state of 500", "entropy send --ask --timeout 5m account/ann 20 | sed s/519/520/", "520"},
+	{"a kind, which starts new actors", "entropy send --ask --timeout 5m account/ben 7", "7"},
+	{"a project's changes", "entropy fetch changes-1 -O changes >&2; cat changes/results/model.txt", "43"},
+	{"an array's parameters", "entropy release grid >&2; entropy wait grid >&2; entropy logs grid.1", "rate 2"},
+	{"the imports", "entropy ledger imports ls | awk 'NR > 1 { print $1, $2, $3, $4 }'", "2 orders.csv erp 2\n1 events.jsonl shop 1200"},
+	{"an import's key and mapping", `printf 'order,supplier,ordered,delivered,note\n1,north,2026-12-01,2026-12-04,paid\n3,north,2026-12-03,2026-12-08,\n' >new.csv
+		entropy import --source erp new.csv`, "1 accepted, 1 already imported, 0 discarded by a rule, 0 invalid"},
+	{"an import's rows", `entropy ledger imports rm 2 >&2; entropy ledger events --type erp. -o jsonl | grep -o '"order":.' | cut -d: -f2`, "1\n3"},
+}
+
+var storedSince060 = []storedStep{
+	{"a copy of --here, with its exported variable", "entropy release here-1 >&2; entropy wait here-1 >&2; entropy logs here-1", "X"},
+	{"a kind that reuses its interpreters", "entropy send --ask --timeout 5m till/one 2", "X"},
+	{"an array's table", "entropy jobs --array table-1 --table -o csv", "X"},
 }
 
 // storedStep is a script that uses something stored, and its expected output.
@@ -49,7 +61,7 @@ func runSteps(t *testing.T, bed *testbed.Bed, steps []storedStep) {
 	}
 }
 
-// continueStoredWork uses the work that both releases stored, and returns the running cluster.
+// continueStoredWork uses the work that all these releases stored, and returns the running cluster.
 func continueStoredWork(t *testing.T, release string) *testbed.Bed {
 	bed := testbed.New(t)
 	bed.Copy("testdata/stored/" + release)
@@ -132,7 +144,7 @@ func continueShippedJob(t *testing.T, bed *testbed.Bed, c *entropy.Client, relea
 // proves P-4 (upgrades): a worker's spool of an earlier release keeps a running job and a result that was not delivered.
 func TestReadsStoredSpool(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"22915cdb", "21996191"} {
+	for _, release := range []string{"22915cdb", "21996191", "0d14bba8"} {
 		t.Run(release, func(t *testing.T) { checkStoredSpool(t, release) })
 	}
 }

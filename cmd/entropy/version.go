@@ -21,7 +21,7 @@ type versionInfo struct {
 }
 
 // nextRelease is the version under development. scripts/version reads this line.
-const nextRelease = "0.6.0"
+const nextRelease = "0.7.0"
 
 // pseudoVersion matches the commit time, commit hash and +dirty suffix in the version that Go gives an untagged commit.
 var pseudoVersion = lazyregexp.New(`[-.](\d{14})-([0-9a-f]{12})(\+dirty)?$`)

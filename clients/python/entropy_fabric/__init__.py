@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from .pool import JobPool
     from .turn import Turn
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Executor", "Explanation", "Failure", "File", "InvalidRequest", "Job",
            "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed",
