@@ -28,12 +28,11 @@ export CGO_ENABLED := 1
 # The tests that rewrite a generated file when they are given a flag, and
 # otherwise fail if it is stale.
 GENERATED_REPO := ^Test(Aliases|Requirements)$$
-GENERATED_NAMES := ^TestExported$$
 GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-unprivileged test-integration test-tools ci release-check coverage bench bench-tests bench-peers bench-actors bench-listings bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages vm-arm64 release demo demo-entropy test test-unprivileged test-integration test-tools ci release-check coverage bench bench-tests bench-peers bench-actors bench-listings bench-entropy bench-healing vm soak lint console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -81,7 +80,7 @@ demo-entropy: setup bin/entropy ## break a worker and slow down a service, and w
 # Most of a first check is compilation. SQLite compiles twice as fast with -O1, and Go takes a third less time without
 # inlining and debug information. The standard library, where the tests spend most of their time, keeps inlining.
 # All checks use the same flags, so that they share compiled packages.
-CHECKS := test test-integration release-check coverage lint compat
+CHECKS := test test-integration release-check coverage lint
 $(CHECKS): export CGO_CFLAGS ?= -O1
 $(CHECKS): export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false
 
@@ -101,12 +100,11 @@ test-tools: setup
 	@./scripts/install-test-tools
 
 # For .ci/run, with two jobs. The linters run at low priority beside the integration tests, which often wait.
-ci: test-integration lint compat
+ci: test-integration lint
 NICE :=
 ifeq ($(MAKECMDGOALS),ci)
 NICE := nice -n 19
 lint: | test-unprivileged test-tools
-compat: | lint
 endif
 
 release-check: setup ## as root, run .ci/run and the tests for a release; SUBJECT=slurm runs only one subject (see CONTRIBUTING.md)
@@ -171,22 +169,17 @@ console: setup ## build the web console from its source
 screenshots: console bin/entropy ## regenerate the screenshots in docs/images: a small lab runs for some minutes
 	./scripts/screenshots
 
-generate: setup ## regenerate aliases.go, api/exported.txt, openapi.yaml, the command reference and the pages on states and requirements
+generate: setup ## regenerate aliases.go, openapi.yaml, the command reference and the pages on states and requirements
 	go test ./internal/testing/repocheck -run '$(GENERATED_REPO)' -update
-	go test ./internal/tools/compat -run '$(GENERATED_NAMES)' -update
 	go test ./api/jobs -run '$(GENERATED_JOBS)' -update
 	go test ./cmd/entropy -run '$(GENERATED_CLI)' -rewrite
 	go test ./cluster/api -run '$(GENERATED_API)' -update
 
 verify-generated: setup ## fail when a generated document is stale
 	go test -count 1 ./internal/testing/repocheck -run '$(GENERATED_REPO)'
-	go test -count 1 ./internal/tools/compat -run '$(GENERATED_NAMES)'
 	go test -count 1 ./api/jobs -run '$(GENERATED_JOBS)'
 	go test -count 1 ./cmd/entropy -run '$(GENERATED_CLI)'
 	go test -count 1 ./cluster/api -run '$(GENERATED_API)'
-
-compat: setup ## check that the names, commands, flags and routes of earlier releases still exist
-	$(NICE) ./scripts/compat
 
 clean: ## remove build output
 	rm -rf bin

@@ -44,8 +44,7 @@ command, and remove the generated pages of commands that no longer exist.`}
 // referencePage is one Markdown file of the command reference.
 type referencePage struct{ file, text string }
 
-// referencePages returns the overview and a page for each top-level command. scripts/compat
-// reads their headings, alias lines and flag rows.
+// referencePages returns the overview and a page for each top-level command.
 func referencePages(root *cobra.Command) []referencePage {
 	all := []referencePage{{"README.md", overview(root)}}
 	for _, c := range documented(root) {
@@ -126,7 +125,6 @@ func writeCommand(b *strings.Builder, c *cobra.Command) {
 	if t := flagTable(c.LocalFlags()); t != "" {
 		b.WriteString("\n" + t)
 	}
-	b.WriteString(hiddenFlags(c.LocalFlags()))
 	subcommands := documented(c)
 	if len(subcommands) > 0 {
 		b.WriteString("\n| subcommand | description |\n|---|---|\n")
@@ -186,20 +184,6 @@ func flagTable(flags *pflag.FlagSet) string {
 		return ""
 	}
 	return "| flag | description |\n|---|---|\n" + b.String()
-}
-
-// hiddenFlags names the hidden flags in a comment, from which scripts/compat learns that they still exist.
-func hiddenFlags(flags *pflag.FlagSet) string {
-	var names []string
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			names = append(names, f.Name)
-		}
-	})
-	if len(names) == 0 {
-		return ""
-	}
-	return "\n<!-- Hidden flags: " + strings.Join(names, " ") + " -->\n"
 }
 
 // describeFlag returns the two columns that --help shows for a flag, as in

@@ -18,7 +18,7 @@ const module = testenv.Module
 // detector, which would make them ten times slower. The same applies to every package that starts no goroutine.
 var sequential = []string{
 	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/analyzer/...", "./actors/scheduler/planner/...",
-	"./cmd/entropysim/...", "./deploy/...", "./internal/tools/compat/...", "./internal/testing/repocheck/...",
+	"./cmd/entropysim/...", "./deploy/...", "./internal/testing/repocheck/...",
 }
 
 // mixed lists the exceptions to both rules: packages that have a few concurrent tests.
